@@ -68,6 +68,7 @@ PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
 """Bounds of the estimated patience: from above, and from below as a part of its peak."""
 CONVOY_S = 30.0
 """Waits for locks are a convoy, and not a blockage, if all would end within this time at the present rate."""
+LONG_QUEUE = 300
 TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
 
@@ -210,6 +211,11 @@ class Admission(TransactionSlots):
     def sheds(self, host: str, tenant: Tenant | None) -> bool:
         """Tell whether a new client would add to the present overload.  tenant: None if only its host is known."""
         return any(each.host == host for each in self.waiting) if tenant is None else tenant in self._overload.impatient
+
+    @property
+    def is_saturated(self) -> bool:
+        """Whether it refuses transactions, or is busy and has a long queue."""
+        return self.is_refusing or (self.is_busy and len(self.waiting) > LONG_QUEUE)
 
     async def wait(self, session: SessionState, text: str) -> None:
         """Admit the transaction of a statement that has found no free slot, unless the statement is cheap.  Raises OverloadedError."""

@@ -41,7 +41,7 @@ from dsdb.sql.statements.executor import StatementExecutor
 FOLDED_MIN = 256
 """The sweep moves the times of statements into their histogram once there are so many."""
 OVERLOAD_SWEEP_TIMES = 3
-"""Sweeps are so much rarer while the node refuses transactions, because hundreds of sessions wait then."""
+"""Sweeps are so much rarer on a saturated node, because hundreds of sessions wait then."""
 LATE_S = 0.005
 """If the sweep is later than this, the node has kept its statements waiting."""
 RESERVED_SESSIONS = 3
@@ -164,7 +164,7 @@ class SessionServer:
                 self.running.sweep_asleep = woken = trio.Event()
                 with trio.move_on_at(min((session.idle_deadline for session in self.running.limited), default=NEVER)):
                     await woken.wait()
-            due = trio.current_time() + self.limits.sweep_seconds * (OVERLOAD_SWEEP_TIMES if self.admission.is_refusing else 1)
+            due = trio.current_time() + self.limits.sweep_seconds * (OVERLOAD_SWEEP_TIMES if self.admission.is_saturated else 1)
             self.running.lateness.since = due + LATE_S
             await beats.sleep_until(due)
             now = trio.current_time()
