@@ -7,7 +7,10 @@ import trio
 
 from bench.scale_out import tenants
 from bench.scale_out.load import Load, Transaction
+from dsdb.coordinator.desired_state import write_node_state
 from dsdb.coordinator.load.balancer import MEASURE_MAX_S
+from dsdb.coordinator.view import NodeState
+from dsdb.kv.ids import NodeId
 from dsdb.sql.errors import ObjectNotInStateError
 from tests.node.hosts import Hosts, simulate, until
 from tests.sim.busy_cluster import BusyCluster
@@ -157,11 +160,14 @@ def test_show_ranges_says_why_a_hot_row_is_not_split() -> None:
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, 3, load)
 
-        async def is_explained() -> bool:
+        async def is_explained(reason: str = "its load is on one row") -> bool:
             ((*_, group, percent, why),) = await cluster.execute("SHOW RANGES FROM TABLE counters")
-            return group is None and bool(percent) and why == "its load is on one row"
+            return group is None and bool(percent) and why == reason
 
         async with cluster.running(load):
             await until(is_explained)
+            for number in (2, 3):
+                await write_node_state(cluster.nodes[1].parts.transactions, NodeId(number), NodeState.DRAINING)
+            await until(lambda: is_explained("the other nodes are slow, down, full or leaving"))
 
     simulate(body)

@@ -320,6 +320,7 @@ class LoadBalancer:
             reasons = (
                 (self.limits.of(found.desc.span).has_own_load_limits, "load_requests or load_bytes is set, and alone decides"),
                 (view.targets or view.is_being_cut, "ranges are being split or moved"),
+                (len(self._stores) < 2, "the other nodes are slow, down, full or leaving"),
                 (holder not in loads or loads[holder].seconds < MEASURE_S, "its load is being measured"),
                 (holder in loads and loads[holder].busy < BUSY, "its node is not busy"),
                 (is_alone, "one session causes the load"),
