@@ -199,6 +199,17 @@ def test_a_node_with_a_little_too_much_gives_slices_away_and_keeps_the_rest() ->
     assert [site.leaseholder for start, site in sorted(plan.sites.items()) if start < key(STOCK, 200)] in ([1, 2, 3], [1, 3, 2])
 
 
+def test_the_search_does_not_end_in_a_layout_that_only_moves_the_load() -> None:
+    """The leaseholder's own clients get more done.  That makes it seem best to give all leases to one other node."""
+
+    def draw(chance: random.Random) -> list[Access]:
+        keys = key(ITEM, chance.randrange(9999)), key(STOCK, chance.randrange(9999), 1)
+        return [Access(keys, 2, is_write=chance.random() < 0.2)]
+
+    (world := World()).plan(draw, gateways=2)
+    assert "one other node" not in world.refusal
+
+
 def test_a_range_stays_with_its_only_gateway() -> None:
     assert World().plan(order, gateways=1) is None
 

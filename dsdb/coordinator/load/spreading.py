@@ -123,7 +123,7 @@ def plan_spread(situation: SpreadInput) -> Steps[Spread]:
     for way, propose in cutter.ways.items():
         if cuts := [cut for cut in (yield from propose()) if cut.is_allowed(layout, situation.limits)]:
             plans.append((yield from _plan_with(situation, forecast, way, cuts[:: 1 + len(keys_of(cuts)) // (4 * SPLITS_MAX)])))
-    plans = [plan for plan in plans if not plan.refusal] or [plan for plan in plans if plan.keys] or plans
+    plans = [plan for plan in plans if not plan.refusal] or [plan for plan in plans if plan.keys] or plans[:1]
     return next(plan for plan in plans if plan.score <= (1 + situation.margin) * min([other.score for other in plans]))
 
 
@@ -278,7 +278,7 @@ class _Search:
                 own.update({one: max(own[one] + (mean - self._load(one)) * factor, 0.0) for one in stores})
                 sites |= self._fill(groups, own)
             yield from self._take(sites)
-            deals.append((self._strain(), self.sites, self._costs))
+            deals.append(((self._leaves_oracle(), self._strain()), self.sites, self._costs))
         _, self.sites, self._costs = min(deals, key=lambda deal: deal[0])
 
     def _fill(self, groups: Sequence[int], quotas: Mapping[StoreId, float]) -> dict[int, Site]:
@@ -340,7 +340,7 @@ class _Search:
             return f"spreading would take more than {SPLITS_MAX} splits"
         if forecast.is_contended and crossing > max(forecast.crossing, HOT_CROSSING_MAX):
             return f"{divided}, and many already wait for one row or conflict"
-        if self._parted(self.sites) > max(self._parted(self._present), PARTED_MAX):
+        if self._leaves_oracle():
             return "most of the load would only move to one other node"
         if _is_worthwhile(forecast.measured, loads, self._situation.margin, CROSSING_MARGIN * max(crossing**3 - forecast.crossing**3, 0)):
             return ""
@@ -357,6 +357,9 @@ class _Search:
         for group, site in sites.items():
             led[site.leaseholder] += self._workload.by_group[group]
         return led
+
+    def _leaves_oracle(self) -> bool:
+        return self._parted(self.sites) > max(self._parted(self._present), PARTED_MAX)
 
     def _parted(self, sites: Mapping[int, Site]) -> float:
         led = self._led(sites)
@@ -393,7 +396,7 @@ class _Search:
             after = yield from costs_of(flows, self.sites, self._oracle)
             change = {store_id: after[store_id] - before[store_id] for store_id in sorted({*after, *before})}
             strain = sum([self._load(one, added) ** POWER - self._load(one) ** POWER for one, added in change.items() if added])
-            if (score := strain + self._price(group, site)) < best[0]:
+            if (score := strain + self._price(group, site)) < best[0] and not self._leaves_oracle():
                 best = score, site, change
         self.sites[group] = best[1]
         for store_id, added in best[2].items():
