@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from bench.scale_out.by_hand import shares_at
 from bench.scale_out.generated import JOINING, MOVING, Application, Entry, Table
+from dsdb.coordinator.load.balancer import MARGIN, MARGIN_STEP, MEASURE_S, NOISE_S, SETTLE_S
 from dsdb.coordinator.load.cost_model import workload_of
 from dsdb.coordinator.load.layout import current_layout
 from dsdb.coordinator.load.spreading import present_sites
@@ -71,8 +72,9 @@ class Trial:
 
     def planned(self, nodes: int, sites: Mapping[bytes, Site]) -> Mapping[bytes, Site]:
         """Carry out plans until none gains."""
-        for _ in range(PLANS_MAX):
-            if (plan := (world := self.world(nodes, sites)).plan(self.draw)) is None:
+        for number in range(PLANS_MAX):
+            margin = MARGIN + MARGIN_STEP * number + NOISE_S / (MEASURE_S if number else SETTLE_S)
+            if (plan := (world := self.world(nodes, sites)).plan(self.draw, margin=margin)) is None:
                 return sites
             before = world.layout
             after = self.world(nodes, {key: site_of(before.ranges[before.span_of(key)]) for key in (*before.starts, *plan.keys)}).layout

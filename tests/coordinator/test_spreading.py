@@ -90,6 +90,7 @@ class World:
         error: float = 1.0,
         retries: float = 0.0,
         is_routed: bool = False,
+        margin: float = 0.05,
     ) -> Spread | None:
         """Plan with loads as the model has them.  error: a factor for that of store 1."""
         stores, count = list(self.view.stores), 150 * len(self.view.stores)
@@ -101,7 +102,9 @@ class World:
         costs[StoreId(1)] *= error
         loads = {store_id: costs[store_id] * len(stores) / sum(costs.values()) for store_id in stores}
         context = PlanContext(self.view, (), Settings())
-        given = SpreadInput(context=context, layout=self.layout, limits=self.limits, txns=txns, loads=loads, oracle=StoreId(1), margin=0.05)
+        given = SpreadInput(
+            context=context, layout=self.layout, limits=self.limits, txns=txns, loads=loads, oracle=StoreId(1), margin=margin
+        )
         plan = finished(plan_spread(given))
         self.refusal = plan.refusal
         return None if plan.refusal else plan

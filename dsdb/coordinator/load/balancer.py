@@ -93,6 +93,8 @@ LOOKUP_S, FOLLOW_S = 120.0, 30.0
 """Clients may be routed if one has asked where leases are within the first time.  They have the second to follow a move."""
 ADDED_LEAST = 0.04
 """A plan is on trial if its hops add this part to the cluster's work.  Smaller effects are lost in the noise of measurements."""
+LOSS = 1.1
+"""Plans are taken back from this factor of costs on.  Their cuts stay, and cost about as much on one node."""
 BARRED_S = 600.0
 """After plans were taken back, none of their kind is made for this long.  The time doubles with each failure."""
 STALLED_S = 15.0
@@ -503,15 +505,15 @@ class LoadBalancer:
             self._trial.moved += moved
 
     def _end_trial(self, present: _Trial) -> None:
-        """Take the plans back unless the busiest node needs less time for the same work.  A load that has dwindled proves nothing."""
+        """Take the plans back if the busiest node needs more time for the same work.  A load that has dwindled proves nothing."""
         trial, self._trial = self._trial, None
-        if trial is not None and 2 * present.used > trial.used and present.cost >= trial.cost > 0:
+        if trial is not None and 2 * present.used > trial.used and present.cost >= LOSS * trial.cost > 0:
             ratio = present.cost / trial.cost
             self._hops_bar.close(self._clock.now(), present.cost)
             self._take_back(trial, present.layout, f"the busiest node needs {ratio:.2f} times as long for a transaction as before")
 
     def _take_back(self, trial: _Trial, layout: Layout, why: str) -> None:
-        """Return the groups to their earlier sites.  The cuts stay, since ranges on one node cost little, until they are idle."""
+        """Return the groups to their earlier sites.  The cuts stay until they are idle."""
         before = trial.layout
         keys = trial.moved + [start for start in layout.starts if not before.is_bound(start)]
         sites = {key: site_of(before.ranges[before.span_of(key)]) for key in keys}

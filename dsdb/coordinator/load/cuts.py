@@ -193,6 +193,8 @@ class LoadCutter(Cutter):
     def __init__(self, layout: Layout, used: UsedIndexes, nodes: int) -> None:
         super().__init__(layout, used)
         self._nodes = nodes
+        if any(len(family) > 1 for family in used.families):  # these tables are used together
+            self.ways = {way: self.ways[way] for way in ("between schemas", "between tenants", "between tables", "between rows")}
         self._cut_at: dict[object, IndexShape] = {}
         """Domain and tenant → the first index of the family that is cut there.  Another family would join it by the same cut."""
 

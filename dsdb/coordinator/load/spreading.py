@@ -10,6 +10,7 @@ Invariants:
 - Sites obey placements and `safety`, and bring no replicas closer together.
 """
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
@@ -41,8 +42,8 @@ PRICED_RANGES = 4
 """A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
 LESSER_MARGIN = 0.2
 """The margin of a plan that relieves only other nodes than the busiest."""
-ADDED_WORK_PART = 0.08
-"""A plan must also gain this part of the work that it adds to the cluster.  The model may be wrong, and its cuts would stay."""
+ADDED_WORK_PART, ADDED_MARGIN_MAX = 0.15, 0.1
+"""A plan must also gain this part of the work that it adds, up to the usual error of the model.  The cuts of a bad plan would stay."""
 CROSSING_PRICE = 0.3
 """A plan's score is higher by this part if all transactions commit on several nodes."""
 CROSSING_MARGIN = 0.5
@@ -150,7 +151,7 @@ def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, floa
     rise_max = margin / 2
     # The least busy node is left out: to relieve it alone only gathers the load on the others.
     for old, new in zip(sorted(before.values(), reverse=True)[:-1], sorted(after.values(), reverse=True)):
-        if old - new >= (margin + surcharge + ADDED_WORK_PART * added) * max(old, 1.0):
+        if old - new >= (margin + surcharge + min(ADDED_WORK_PART * added, ADDED_MARGIN_MAX)) * max(old, 1.0):
             return True
         if new - old > rise_max:
             break
@@ -278,7 +279,7 @@ class _Search:
                 own.update({one: max(own[one] + (mean - self._load(one)) * factor, 0.0) for one in stores})
                 sites |= self._fill(groups, own)
             yield from self._take(sites)
-            deals.append(((self._leaves_oracle(), self._strain()), self.sites, self._costs))
+            deals.append(((self._leaves_oracle(), self._score()), self.sites, self._costs))
         _, self.sites, self._costs = min(deals, key=lambda deal: deal[0])
 
     def _fill(self, groups: Sequence[int], quotas: Mapping[StoreId, float]) -> dict[int, Site]:
@@ -296,7 +297,7 @@ class _Search:
                 given.append(group)
             elif 0 < excess < 3 * slack:
                 del room[holder]  # a lighter group further on is not worth two more cuts
-        found, chosen = {}, dict[tuple[object, StoreId], Site]()
+        found, chosen = dict[int, Site](), dict[tuple[object, StoreId], Site]()
         for group in reversed(given):
             if found and len(takers) > 1 and room[takers[0]] < weights[group] / 2:
                 left = room[takers.pop(0)]
@@ -327,10 +328,7 @@ class _Search:
     def result(self, way: str, cuts: Sequence[Cut]) -> Spread:
         """Return the plan."""
         loads, keys = self._loads(), keys_of(cuts)
-        strain = self._strain() + CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self._origins])
-        score = (2 * max(loads.values()) + (strain / len(loads)) ** (1 / POWER)) * (
-            1 + CROSSING_PRICE * self._workload.crossing(self.sites)
-        )
+        score = self._score(CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self._origins]))
         return Spread(way=way, keys=keys, sites=self.sites_by_key(), loads=loads, score=score, refusal=self._refusal(len(keys)))
 
     def _refusal(self, splits: int) -> str:
@@ -378,8 +376,10 @@ class _Search:
     def _loads(self) -> dict[StoreId, float]:
         return {store_id: self._load(store_id) for store_id in self._situation.loads}
 
-    def _strain(self) -> float:
-        return sum([load**POWER for load in self._loads().values()])
+    def _score(self, prices: float = 0.0) -> float:
+        loads, crossing = self._loads().values(), self._workload.crossing(self.sites)
+        strain = sum([load**POWER for load in loads]) + prices
+        return (2 * max(loads) + math.pow(strain / len(loads), 1 / POWER)) * (1 + CROSSING_PRICE * crossing)
 
     def _price(self, group: int, site: Site) -> float:
         present = self._present[group]
