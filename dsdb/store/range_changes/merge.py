@@ -14,6 +14,7 @@ Invariants:
 - All voters of the right range have applied the freeze, and synced, before the merge.  So every range that was split off it exists.
 - A replica of the right range is removed by the merge where the left range has a replica, and elsewhere once a newer descriptor of its keys
   is seen (`Store.compare_descriptor`).
+- A frozen range keeps its generation.  Else it would seem newer than the merged range, and stores would remove that one instead.
 - The system range is never merged.
 """
 
@@ -108,7 +109,14 @@ class RangeMerger:
         if replica.range_id != (attempt.right if is_right else attempt.left) or SYSTEM_RANGE in (attempt.left, attempt.right):
             raise KvError(InvalidRequest(f"range {replica.range_id} has no part in this merge"))
         command = MergeStepCommand(replica.raft.term, step, attempt)
+        is_ahead = (attempt.right_generation if is_right else attempt.left_generation) > replica.descriptor.generation
+        if is_ahead and replica.is_leader and step in (MergeStep.GIVE_UP, MergeStep.UNFREEZE):
+            # That generation may be the one of a freeze that is not applied here yet.
+            raise KvError(Unavailable(f"range {replica.range_id} has not reached the generation of this merge"))
         if step is MergeStep.UNFREEZE and is_frozen(replica.machine.state) and replica.is_leader:
+            if replica.machine.state.merge != MergeState(MergePhase.FROZEN, attempt):
+                # Another attempt has frozen the range.  This one never can, because the end of that freeze raises the generation.
+                return MergeStepReply(True, replica.descriptor, replica.machine.applied.index, self._context.store_id)
             # A frozen range has no lease.  The command needs none, because the log of the left range has decided.
             replica.give_up_older(replica.raft.term)
             reply = await replica.propose(command, None).wait()

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import RangeId, StoreId
@@ -357,5 +358,25 @@ def test_an_unfreeze_at_the_log_index_of_a_lost_command_releases_its_latch() -> 
         await step(cluster, attempt, MergeStep.UNFREEZE)
         for number in range(10, 20):
             await cluster.put(key(number), b"new")
+
+    simulate(3, body)
+
+
+def test_a_rival_attempt_does_not_raise_the_generation_of_a_frozen_range() -> None:
+    async def body(cluster: Cluster) -> None:
+        attempt = await split(cluster)
+        early = replace(attempt, right_generation=attempt.right_generation + 1)
+        with pytest.raises(KvError, match="has not reached the generation"):
+            await (await cluster.wait_leaseholder(RIGHT)).serve(MergeStepRequest(RIGHT, MergeStep.UNFREEZE, early))
+        contents = await freeze(cluster, attempt)
+        rival = attempt_of(cluster)
+        assert not (await step(cluster, rival, MergeStep.BEGIN)).is_done
+        for ending in (MergeStep.GIVE_UP, MergeStep.UNFREEZE, MergeStep.FORGET):
+            assert (await step(cluster, rival, ending)).is_done
+        await trio.sleep(0.5)
+        assert [cluster.store(number).descriptor(RIGHT) for number in ALL] == [contents.descriptor] * 3
+        await finish(cluster, attempt, contents)
+        await cluster.eventually(lambda: [holder_of(cluster, number) for number in ALL] == [LEFT] * 3)
+        assert [await cluster.get(key(number)) for number in (0, 9)] == [b"x0", b"x9"]
 
     simulate(3, body)
