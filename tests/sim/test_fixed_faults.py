@@ -265,17 +265,17 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
     ),
     "a node is ready although it cannot reach a range that it has never used": (
         undo(CutOffWatch._next_ranges, "+ listed", "+ [entry.desc for entry in self._router.cache.entries()]"),
-        1230002,
+        1230003,
         lambda seed: link_sim.simulate(seed, plan=link_sim.Plan(5, ((3, 2, "dropped"),), has_relays=False)),
     ),
     "refused merges keep the rows of a dead gateway locked": (
         undo(VolatileTxnState.begin_lease, "term == self._term", "False"),
-        30,
+        51,
         merges_beside_a_dead_gateway,
     ),
     "a sequence whose issuer cannot be reached gives an internal error": (
         undo(Sequences._take, "copy(own.answer)", "type(own.answer)(own.answer.message, detail=own.answer.detail, hint=own.answer.hint)"),
-        7008,
+        7014,
         lambda seed: node_sim.simulate(seed, 4, ("quorum",), clients=("numbers",)),
     ),
     "damage that is met while a command is applied ends the node": (
