@@ -23,11 +23,12 @@ SENT, DAMAGED = ("snapshots", SENDER_DEATH, "members"), ("damage", "members")
 ELASTIC_SEEDS = (
     (83, SENT),
     (48, SENT),
+    (32, SENT),
     (8, DAMAGED),
     (101, ("damage",)),
     *((seed, faults) for seed in range(20, 30) for faults in (SENT, DAMAGED)),
 )
-"""The first four aim at all rare events.  The others follow if a change of the code has moved these."""
+"""The first five aim at all rare events.  The others follow if a change of the code has moved these."""
 
 
 @pytest.fixture(autouse=True)
