@@ -103,6 +103,8 @@ class PlanContext:
         """Stores that may get replicas: the most reliable first, then the emptiest."""
         self.keepers = {store.store_id: store for store in stores if store.keeps_replicas}
         """Stores whose replicas may stay."""
+        self._last_resorts = [store for store in self.keepers.values() if store.is_last_resort and not view.is_nearly_full(store)]
+        """Slow stores, which may only replace dead ones."""
         self.has_localities = any(store.locality for store in stores)
         for move in underway:
             self._count_move(move)
@@ -260,8 +262,7 @@ class PlanContext:
         needs_reliable = len(members) >= REPLICAS and not replaces_dead
         mates = {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)} - members
         fits: list[Misfit] = []
-        slow = [one for one in self.keepers.values() if one.is_last_resort and not self.view.is_nearly_full(one)] if replaces_dead else []
-        for store in self.takers + slow:
+        for store in self.takers + self._last_resorts if replaces_dead else self.takers:
             if store.why_slow and fits:
                 break
             store_id = store.store_id
