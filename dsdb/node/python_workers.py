@@ -130,9 +130,10 @@ class Process:
         first = bytearray()
         while len(first) < LENGTH_BYTES:
             yield select.POLLIN
-            if not (part := self._socket.recv(_FIRST_READ_BYTES)):
-                raise ConnectionResetError
-            first += part
+            with contextlib.suppress(BlockingIOError):  # a wake-up without data is no loss of the worker
+                if not (part := self._socket.recv(_FIRST_READ_BYTES)):
+                    raise ConnectionResetError
+                first += part
         length, count = int.from_bytes(first[:LENGTH_BYTES]), len(first) - LENGTH_BYTES
         if not count <= length <= MESSAGE_BYTES_MAX:
             raise WorkerLostError("has sent too long a message")
@@ -140,9 +141,10 @@ class Process:
         received[:count] = memoryview(first)[LENGTH_BYTES:]
         while count < length:
             yield select.POLLIN
-            if not (more := self._socket.recv_into(memoryview(received)[count:])):
-                raise ConnectionResetError
-            count += more
+            with contextlib.suppress(BlockingIOError):
+                if not (more := self._socket.recv_into(memoryview(received)[count:])):
+                    raise ConnectionResetError
+                count += more
         return received
 
     def has_ended(self) -> bool:
