@@ -41,8 +41,6 @@ LOOKED_AT_ONCE = 256
 """Ranges visited between two checkpoints: a few milliseconds."""
 LOAD_SUSTAINED_S = 5.0
 """A range is split after it has been hot for this long."""
-LOAD_DEFERRED_S = 20.0
-"""The same at the default limit of requests, if the coordinator samples transactions.  It finds better cuts, so it goes first."""
 CALM = 0.05
 """A range is calm below this part of its limit."""
 CALM_S = 5.0
@@ -96,7 +94,7 @@ class LoadMonitor:
         self._looked_at = context.clock.now()
         self._looks_at_all = True
         self._is_sampling = False
-        """The coordinator samples transactions."""
+        """The coordinator samples transactions, and its plans replace the default limit of requests."""
 
     async def run(self) -> None:
         """Measure until cancelled."""
@@ -240,7 +238,8 @@ class LoadMonitor:
                 continue
             requests, used_bytes = replica.load.recent
             settings = self._limits.of(replica.descriptor.span)
-            is_deferred = range_id in self.cold_ranges.held or (self._is_sampling and replica.load.hot_s < LOAD_DEFERRED_S)
+            # A cut in the middle of the requests may divide most commits, which only the coordinator's samples show.
+            is_deferred = self._is_sampling or range_id in self.cold_ranges.held
             if is_deferred and not settings.has_own_load_limits and used_bytes < settings.load_bytes:
                 continue
             reason = f"it serves {requests:.0f} requests and {used_bytes:.0f} bytes a second"

@@ -120,6 +120,19 @@ def test_a_hot_range_is_cut_where_its_load_parts_and_then_rests() -> None:
     simulate(3, body)
 
 
+def test_the_default_limit_of_requests_splits_nothing_while_the_coordinator_samples(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.replicate(TABLES, [2, 3])
+        store = await fill(cluster, 10)
+        store.loads.defer((), is_sampling=True)
+        await ask(cluster, list(range(10)), seconds=30, per_s=70)
+        assert store.loads.split_candidates(), "an administrator's limit holds"
+        monkeypatch.setattr("dsdb.store.load.range_settings.LOAD_REQUESTS", 50)
+        assert not store.loads.split_candidates()
+
+    simulate(3, body)
+
+
 def reports(store: Store) -> list:  # type: ignore[type-arg]
     store.reports.report(0, 0, 100)
     return store.reports.last_reports()
