@@ -43,7 +43,7 @@ from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.chunks import PROVISIONAL, RECORDS, open_chunk
 from dsdb.store.state.commands import Command, MergeCommand, MergeStepCommand
-from dsdb.store.state.merging import is_absorbed, is_frozen, may_absorb, merged
+from dsdb.store.state.merging import as_frozen, is_absorbed, is_frozen, may_absorb, merged
 from dsdb.store.state.stored_state import MergePhase, MergeState, read_replicated
 
 CONTENTS_BYTES_MAX = 2 << 20
@@ -81,7 +81,7 @@ class RangeMerger:
 
     def absorbed(self, newer: RangeDescriptor) -> list[Replica]:
         """Return the replicas here whose ranges were merged into a later range of their keys."""
-        found = [replica for replica in self._replicas.values() if not replica.is_destroyed and is_absorbed(replica.descriptor, newer)]
+        found = [one for one in self._replicas.values() if not one.is_destroyed and is_absorbed(as_frozen(one.machine.state), newer)]
         return sorted(found, key=lambda replica: replica.range_id)
 
     def ended_by(self, left: Replica, command: MergeCommand) -> list[Replica] | None:

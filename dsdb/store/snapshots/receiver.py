@@ -51,7 +51,7 @@ from dsdb.store.shared.messages import SnapshotHeader, TransportError
 from dsdb.store.snapshots.staging import Staging, file_prefix
 from dsdb.store.snapshots.throttle import Throttle
 from dsdb.store.state.chunks import put_chunk, sections
-from dsdb.store.state.merging import is_absorbed
+from dsdb.store.state.merging import as_frozen, is_absorbed
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.state.stored_state import (
     META,
@@ -197,7 +197,7 @@ class SnapshotReceiver:
                 if replica.replica_id != header.to or replica.is_installing:
                     raise TransportError(f"range {range_id} has replica {replica.replica_id} here, not {header.to}, or it is busy")
             elif replica.descriptor.span.overlaps(descriptor.span) and (
-                replica.is_installing or not is_absorbed(replica.descriptor, descriptor)
+                replica.is_installing or not is_absorbed(as_frozen(replica.machine.state), descriptor)
             ):
                 raise TransportError(f"range {descriptor.range_id} overlaps range {range_id}, whose split is not applied here")
 

@@ -96,6 +96,13 @@ def merged(descriptor: RangeDescriptor, contents: FrozenContents) -> RangeDescri
     return replace(descriptor, end_key=right.end_key, generation=max(descriptor.generation, right.generation) + 1)
 
 
+def as_frozen(state: ReplicatedState) -> RangeDescriptor:
+    """Return the descriptor, for a frozen range with the generation of its freeze.  A leader of 0.5 lets rival attempts raise that."""
+    if state.merge is None or not is_frozen(state):
+        return state.descriptor
+    return replace(state.descriptor, generation=state.merge.attempt.right_generation + 1)
+
+
 def is_absorbed(descriptor: RangeDescriptor, newer: RangeDescriptor) -> bool:
     """Return whether the range of an applied descriptor no longer exists, as that of another range shows.
 

@@ -38,6 +38,7 @@ from dsdb.storage.keys import Span
 from dsdb.store import StoreConfig
 from dsdb.store.replica.replica import Replica
 from dsdb.store.snapshots.receiver import SnapshotReceiver
+from dsdb.store.state.commands import MergeStepCommand
 from tests.sim import merge_mutants
 from tests.store.store_cluster import Cluster, descriptor_for, simulate
 
@@ -375,6 +376,21 @@ def test_a_rival_attempt_does_not_raise_the_generation_of_a_frozen_range() -> No
             assert (await step(cluster, rival, ending)).is_done
         await trio.sleep(0.5)
         assert [cluster.store(number).descriptor(RIGHT) for number in ALL] == [contents.descriptor] * 3
+        await finish(cluster, attempt, contents)
+        await cluster.eventually(lambda: [holder_of(cluster, number) for number in ALL] == [LEFT] * 3)
+        assert [await cluster.get(key(number)) for number in (0, 9)] == [b"x0", b"x9"]
+
+    simulate(3, body)
+
+
+def test_a_merge_keeps_its_replicas_if_a_released_leader_has_raised_the_frozen_generation() -> None:
+    async def body(cluster: Cluster) -> None:
+        attempt = await split(cluster)
+        leader = (await cluster.wait_leaseholder(RIGHT))._replicas[RIGHT]
+        contents = await freeze(cluster, attempt)
+        await leader.propose(MergeStepCommand(leader.raft.term, MergeStep.UNFREEZE, attempt_of(cluster)), None).wait()
+        await trio.sleep(0.5)
+        assert {cluster.store(number).descriptor(RIGHT).generation for number in ALL} == {contents.descriptor.generation + 1}
         await finish(cluster, attempt, contents)
         await cluster.eventually(lambda: [holder_of(cluster, number) for number in ALL] == [LEFT] * 3)
         assert [await cluster.get(key(number)) for number in (0, 9)] == [b"x0", b"x9"]
