@@ -147,7 +147,13 @@ class Election(Leading):
         can_vote = self.vote == message.sender or (self.vote == NO_REPLICA and self.leader == NO_REPLICA) or message.term > self.term
         if not can_vote or not self.log.is_up_to_date(message.last_index, message.last_term):
             self._refuse(message)
+            if can_vote and message.pre and self.role is Role.PRE_CANDIDATE and message.sender not in self._votes:
+                # The rival has a shorter log.  It may have ignored our request because of a promise that has ended since.
+                self._ask_votes(pre=True)
             return
+        if message.pre and self.role is Role.PRE_CANDIDATE and message.sender < self.replica:
+            # If the requests of two replicas cross, both would win the pre-vote, and then split the votes.
+            self._become_follower(self.term, NO_REPLICA)
         if not message.pre:
             if self.vote == NO_REPLICA:
                 self._set_hard(self.term, message.sender)
