@@ -89,6 +89,8 @@ CALL_TIMEOUT_S = 4.0
 """Limit for the first try of a request.  A store reports its own errors much sooner."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.2
 """Bounds of the back-off between tries while a range has no leaseholder.  It doubles each time."""
+FAILOVER_S, FAILOVER_PAUSE_S, FAILOVER_TRIES_PER_S = 1.5, 0.015, 1000
+"""For as long as a fail-over takes, the search for a leaseholder has shorter pauses, but all searches together only so many tries."""
 LOCAL_WRITE_S_MAX = 6.0
 """A store answers a proposed write within this time.  A request with less time needs a cancel scope."""
 MISMATCHES_MAX = 3
@@ -154,6 +156,8 @@ class Router:
         self._local = local
         self._peers = peers
         self.clock = clock
+        self._pausing = 0
+        """Requests that wait for their next try."""
 
     def try_send(self, key: bytes, make: Callable[[RangeDescriptor], Request]) -> Reply | None:
         """Serve a request at this node's own store without waiting.  Return None if it needs `send`, because it must wait or another store
@@ -293,7 +297,7 @@ class Router:
             in_doubt = not isinstance(error, NotSent) and isinstance(request, _Repeatable)
             search.note(f"range {entry.desc.range_id}: {error}", in_doubt=in_doubt)
         entry.leaseholder = None
-        await self._pause(search, entry.desc)
+        await self._pause(search, entry.desc, is_leaderless=isinstance(error, NotSent))
 
     def _local_replica(self, entry: CachedRange, request: Request, search: "_Search") -> ReplicaDescriptor | None:
         """Return this node's own replica for a read that any replica may serve (rule 23), once per search."""
@@ -394,7 +398,7 @@ class Router:
                 self._learn(entry, error.detail)
                 search.note(str(error))
                 if not search.has_fresh_hint(entry):
-                    await self._pause(search, entry.desc)
+                    await self._pause(search, entry.desc, is_leaderless=True)
             case RangeKeyMismatch():
                 self._learn(entry, error.detail)
                 search.mismatches += 1
@@ -424,11 +428,15 @@ class Router:
             case RangeNotFound():
                 entry.leaseholder = None
 
-    async def _pause(self, search: "_Search", asked: RangeDescriptor | None = None) -> None:
+    async def _pause(self, search: "_Search", asked: RangeDescriptor | None = None, *, is_leaderless: bool = False) -> None:
         lost = self.lost_quorum(SYSTEM_RANGE if asked is None else asked.range_id)
         if self.clock.now() < search.deadline:
-            with spending(Purpose.REMOTE):
-                await trio.sleep(search.pause())
+            self._pausing += 1
+            try:
+                with spending(Purpose.REMOTE):
+                    await trio.sleep(search.pause(self._pausing, is_leaderless=is_leaderless))
+            finally:
+                self._pausing -= 1
         if self._peers.has_stopped:
             raise KvError(Unavailable(STOPPING))
         # A try without any time left could only hide the reason of the earlier ones behind its own timeout.
@@ -490,7 +498,7 @@ class _Search:
         self._copies = copies
         self.mismatches = 0
         self.tries_without_update = 0
-        self._pause_s = PAUSE_MIN_S
+        self._pause_s, self._paused_s = PAUSE_MIN_S, 0.0
         self._asked: StoreId | None = None
         self._turn = 0
 
@@ -520,7 +528,10 @@ class _Search:
         self.reason = reason
         self._copies.in_doubt = self._copies.in_doubt or in_doubt
 
-    def pause(self) -> float:
-        """Return the next back-off pause, in seconds."""
-        pause, self._pause_s = self._pause_s, min(self._pause_s * 2, PAUSE_MAX_S)
+    def pause(self, pausing: int, *, is_leaderless: bool) -> float:
+        """Return the next back-off pause, in seconds.  pausing: the requests of this node that back off."""
+        pause = self._pause_s
+        if is_leaderless and self._paused_s < FAILOVER_S:
+            pause = min(pause, max(FAILOVER_PAUSE_S, pausing / FAILOVER_TRIES_PER_S))
+        self._pause_s, self._paused_s = min(pause * 2, PAUSE_MAX_S), self._paused_s + pause
         return pause

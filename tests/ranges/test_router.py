@@ -10,7 +10,7 @@ from dsdb.env import TcpNetwork
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.errors import AmbiguousResult, Conflict, KeyExists, KvError, KvErrorDetail, NotLeaseholder, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, NodeId, RangeId, StoreId
-from dsdb.kv.requests import CommitReply, CommitRequest, ReadRequest, Reply, Request, Write
+from dsdb.kv.requests import CommitReply, CommitRequest, DescribeRequest, ReadRequest, Reply, Request, Write
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import RangeCache, Router, SentCopies
 from dsdb.ranges.router import CALL_TIMEOUT_S
@@ -220,3 +220,19 @@ def test_late_descriptors_of_split_ranges_never_send_a_key_back_to_an_earlier_ra
                 if entry := cache.lookup(key):
                     assert entry.desc.generation >= newest[key]
                     newest[key] = entry.desc.generation
+
+
+def test_many_requests_without_a_leaseholder_share_a_limit_of_tries() -> None:
+    async def count_tries(requests: int) -> int:
+        router = router_to(store := ScriptedStore(NotLeaseholder(SYSTEM_RANGE, None, None)))
+        async with trio.open_nursery() as nursery:
+            for _ in range(requests):
+                nursery.start_soon(router.send, b"", lambda _: DescribeRequest(SYSTEM_RANGE))
+            await trio.sleep(0.5)
+            before = store.asked
+            await trio.sleep(0.5)
+            nursery.cancel_scope.cancel()
+        return store.asked - before
+
+    assert run_in_simulated_time(lambda: count_tries(1)) >= 30
+    assert run_in_simulated_time(lambda: count_tries(100)) <= 600
