@@ -4,11 +4,11 @@ Clients whose connections name all hosts insert rows at a steady pace and read b
 returns: by turns the oracle's node (the leaseholder of the system range) and the node that leads most other ranges.  When every range has
 three replicas again, `ALTER NODE … SET STATE decommissioning` removes the dead node from the list, and a new one joins.
 
-    pause      longest time after the kill without an acknowledged write
+    pause      the slowest statement of the fail-over, or the longest time without an acknowledged write if that is longer
     failed     statements that failed; only those begun within PAUSE_S_MAX of the kill are part of the fail-over
     healed     time from the kill until every range has three replicas on living nodes; includes `--dead-after`
 
-Goals: pause at most PAUSE_MEDIAN_S_MAX in the median and PAUSE_S_MAX at worst; no statement fails outside the fail-over; every round heals;
+Goals: no pause is over PAUSE_S_MAX; no statement fails outside the fail-over; every round heals;
 no acknowledged row is lost.  The exit code is 1 if a goal is missed.
 """
 
@@ -30,11 +30,10 @@ from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 
-PAUSE_MEDIAN_S_MAX = 1.0
-PAUSE_S_MAX = 1.5
-SETTLE_S = 2.0
+PAUSE_S_MAX = 1.0
+SETTLE_S = 1.5
 """Load before the kill."""
-AFTER_S = 3.0
+AFTER_S = 1.0
 """Load after all replicas are back."""
 PATIENCE_S = 120.0
 POLL_S = 0.2
@@ -105,8 +104,9 @@ def judge(tally: Tally, killed: float, healed_s: float) -> Round:
         raise TimeoutError("no write after the kill")
     within = [failure for failure in tally.failures if failure.ended - killed >= 0 and failure.begun - killed <= PAUSE_S_MAX]
     outside = [failure for failure in tally.failures if failure not in within]
+    waits = [took_s for sent, took_s in tally.slowest() if killed - took_s <= sent <= killed + PAUSE_S_MAX]
     return Round(
-        pause_s=max(later - earlier for earlier, later in zip([killed, *moments], moments)),
+        pause_s=max(waits + [later - earlier for earlier, later in zip([killed, *moments], moments)]),
         within=len(within),
         last_s=max((failure.ended - killed for failure in within), default=0.0),
         outside=[f"begun {failure.begun - killed:.2f} s, ended {failure.ended - killed:.2f} s: {failure.what}" for failure in outside],
@@ -132,7 +132,7 @@ def run_round(cluster: ProcessCluster, directory: Path, number: int, clients: in
     expected += tally.keys()
     found = judge(tally, killed, healed_s)
     click.echo(
-        f"  {number + 1}: {what}, node {dead}: {found.pause_s:.2f} s without a write, {found.within} statements failed until "
+        f"  {number + 1}: {what}, node {dead}: a pause of {found.pause_s:.2f} s, {found.within} statements failed until "
         f"{found.last_s:.2f} s, {len(found.outside)} others; healed after {healed_s:.1f} s"
     )
     click.echo("      slowest answers: " + ", ".join(f"{took:.2f} s, sent at {at - killed:.2f} s" for at, took in tally.slowest()[:3]))
@@ -185,7 +185,7 @@ def main(kills: int, nodes: int, ranges: int, rows: int, clients: int, rate: flo
     click.echo(f"  {len(expected):,} acknowledged rows, {lost} lost")
     click.echo(f"  {other_load(before, read_machine(), time.monotonic() - begun)}")
     if kills >= KEPT_KILLS_MIN and not lost:
-        keep("node killed, writes pause", f"{pause:.2f} s", f"goal {PAUSE_MEDIAN_S_MAX:g} s")
+        keep("node killed, writes pause", f"{pause:.2f} s", f"{max(pauses):.2f} s at worst; goal {PAUSE_S_MAX:g} s")
         keep("node killed, replicas back", f"{healed:.1f} s")
     missed = missed_goals(found, lost)
     for text in missed:
@@ -216,10 +216,8 @@ def count_missing(cluster: ProcessCluster, expected: list[int], rows: int) -> in
 
 def missed_goals(found: list[Round], lost: int) -> list[str]:
     """Return the goals that were missed."""
-    median, worst = statistics.median(one.pause_s for one in found), max(one.pause_s for one in found)
+    worst = max(one.pause_s for one in found)
     missed = []
-    if median > PAUSE_MEDIAN_S_MAX:
-        missed.append(f"median pause {median:.2f} s, goal {PAUSE_MEDIAN_S_MAX} s")
     if worst > PAUSE_S_MAX:
         missed.append(f"longest pause {worst:.2f} s, goal {PAUSE_S_MAX} s")
     if outside := sum(len(one.outside) for one in found):

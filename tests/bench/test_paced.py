@@ -32,7 +32,7 @@ def test_latencies_are_selected_by_the_time_at_which_requests_were_due() -> None
 
 @pytest.mark.parametrize(
     ("begun", "ended", "is_within"),
-    [(99.9, 100.1, True), (101.4, 104.0, True), (101.6, 101.7, False), (99.0, 99.5, False)],
+    [(99.9, 100.1, True), (100.9, 104.0, True), (101.1, 101.7, False), (99.0, 99.5, False)],
     ids=["in flight", "begun in time, ended late", "begun late", "over before the kill"],
 )
 def test_failures_that_begin_during_the_fail_over_belong_to_it(begun: float, ended: float, is_within: bool) -> None:
@@ -42,11 +42,16 @@ def test_failures_that_begin_during_the_fail_over_belong_to_it(begun: float, end
     assert found.pause_s == pytest.approx(0.8)
 
 
+def test_the_writes_of_other_clients_hide_no_pause() -> None:
+    tally = Tally(written_at=doubles(100.4, 100.8, 101.3), due=doubles(100.1), latencies=doubles(1.2), answers=doubles(1.2))
+    assert judge(tally, KILLED, healed_s=9.0).pause_s == pytest.approx(1.2)
+
+
 def test_each_missed_goal_is_reported() -> None:
     good = Round(pause_s=0.8, within=3, last_s=0.2, outside=[], healed_s=9.0)
     assert missed_goals([good, good], 0) == []
-    bad = Round(pause_s=1.6, within=0, last_s=0.0, outside=["late"], healed_s=9.0)
-    assert len(missed_goals([bad, bad], 1)) == 4
+    bad = Round(pause_s=1.1, within=0, last_s=0.0, outside=["late"], healed_s=9.0)
+    assert len(missed_goals([good, good, bad], 1)) == 3
 
 
 def test_replicas_within_a_tenth_of_the_mean_count_as_balanced() -> None:
