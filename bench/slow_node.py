@@ -36,6 +36,7 @@ class Fault(NamedTuple):
 FAULTS = {
     "pauses": Fault("node stopped for 350 ms in every 400", period_s=0.4),
     "slices": Fault("node stopped for 17.5 ms in every 20", period_s=0.02),
+    "short-slices": Fault("node stopped for 7 ms in every 8", period_s=0.008),
     "syncs": Fault("node with syncs of 0.5 s", sync_s=0.5),
 }
 

@@ -118,6 +118,22 @@ def test_no_lease_moves_when_all_nodes_are_slow(fault: Fault) -> None:
     simulate(body)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("period_s", [0.008, 0.01], ids=["8 ms", "in step with the ticks"])
+def test_a_node_that_runs_in_short_slices_gives_its_leases_away(period_s: float) -> None:
+    async def body(hosts: Hosts) -> None:
+        one, _, three = await start(hosts)
+        session = Session(three.parts)
+        async with suffering(lambda host: host.throttle(period_s * 7 / 8, period_s / 8), one):
+            with trio.fail_after(12):
+                while leases(one):
+                    await session.execute("UPDATE t SET n = n + 1 WHERE k = 1")
+                    await trio.sleep(0.04)
+        assert "processor time" in one.parts.store.slowness.cause
+
+    simulate(body)
+
+
 def test_a_slow_node_has_no_read_lease_and_wins_no_election() -> None:
     async def body(hosts: Hosts) -> None:
         one, two, three = await start(hosts)

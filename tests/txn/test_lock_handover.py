@@ -8,6 +8,7 @@ import trio
 
 from bench.scale_out.counts import REQUESTS, kinds_of
 from dsdb.coordinator.merge_protocol import RangeMerges
+from dsdb.kv.errors import KvError
 from dsdb.kv.lock_requests import PASSED_KEYS_MAX
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, LockStrength, RowLockedError, RowWait
@@ -125,7 +126,7 @@ def test_a_gateway_releases_locks_in_ranges_that_have_changed_without_its_knowle
     placed(body)
 
 
-def test_locks_reach_a_store_that_applies_the_split_after_the_transfer_began(monkeypatch):
+def test_a_store_behind_a_split_gets_the_lease_only_from_a_released_node_and_then_with_its_locks(monkeypatch):
     async def body(cluster, _counts):
         def hold_back(frame):
             nonlocal is_behind
@@ -141,7 +142,9 @@ def test_locks_reach_a_store_that_applies_the_split_after_the_transfer_began(mon
         monkeypatch.setattr(store, "receive", hold_back)
         await split(cluster)
         assert store.descriptor(600) is None
-        # A leaseholder of a released version does not check that.
+        with pytest.raises(KvError, match="is behind"):
+            await cluster.of(cluster.hosts[LEASEHOLDER]).store.serve(TransferLeaseRequest(600, store.identity.store_id))
+        # From here on the leaseholder acts as one of 0.5, which has no such check.
         monkeypatch.setattr("dsdb.store.replica.replica.Replica.stores_behind", lambda _: [])
         await transfer(cluster)
         with trio.fail_after(3):

@@ -20,13 +20,16 @@ Invariants:
 """
 
 import logging
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
+from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId, TimeoutNow
 from dsdb.storage.errors import DiskFullError, WriteStallError
+from dsdb.storage.keys import INDEX_PREFIX_BYTES
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.replica import Replica
@@ -68,6 +71,26 @@ class _Succession:
         return self._told < REMINDERS_MAX
 
 
+class LeaseDealer:
+    """Deals leases out to other stores in turn.  Ranges that are cut at the same tenant go together, as the coordinator's groups do."""
+
+    def __init__(self) -> None:
+        self._chosen: dict[tuple[int, bytes], StoreId] = {}
+        """By the bound that the ranges of a group share: which of the two, and its key within the index."""
+        self._groups: Counter[StoreId] = Counter()
+
+    def choose(self, desc: RangeDescriptor, stores: Collection[StoreId]) -> StoreId:
+        """Return the one of some stores that gets the lease of a range."""
+        if desc.range_id == SYSTEM_RANGE:
+            return min(stores)  # as the first group, whose commits then need no hop for their timestamps
+        cuts = [(side, key[INDEX_PREFIX_BYTES:]) for side, key in enumerate((desc.start_key, desc.end_key)) if key[INDEX_PREFIX_BYTES:]]
+        group = cuts[0] if cuts else (0, desc.start_key)
+        if self._chosen.get(group) not in stores:
+            self._chosen[group] = min(sorted(stores), key=self._groups.__getitem__)
+            self._groups[self._chosen[group]] += 1
+        return self._chosen[group]
+
+
 class LeaseWithdrawal:
     """Gives up the leases of one store while it is slow or refuses writes."""
 
@@ -85,6 +108,9 @@ class LeaseWithdrawal:
         """The commit index of each active range at the last sample."""
         self._syncs = 0
         """Those of the Raft loop until then."""
+        self._blocked_s = 0.0
+        """The time of all syncs in the event loop, at the last tick."""
+        self._dealer = LeaseDealer()
         self._transfer_at = 0.0
         """When a slow store next looks for leases to transfer."""
         self.processor_s: Callable[[], float] = lambda: 0.0
@@ -125,13 +151,15 @@ class LeaseWithdrawal:
     def measure(self, now: float, late_s: float) -> None:
         """Record how late a tick is, and renew this store's report once a second."""
         slowness, disk = self._context.slowness, self._disk_health
-        if not slowness.note_tick(now, late_s, self.processor_s()):
+        before_s, self._blocked_s = self._blocked_s, self._loop.sync_s - disk.thread_sync_s
+        if not slowness.note_tick(now, late_s, self.processor_s(), self._blocked_s - before_s):
             return
         cause = slowness.cause
         report = slowness.end_sample(now, disk.longest_sync_s if self._loop.syncs > self._syncs else None, self._context.stopping_peers)
         self._syncs, disk.longest_sync_s = self._loop.syncs, 0.0
         self._outbox.health = replace(report, backlogs=self._find_backlogs())
         if slowness.cause != cause:
+            self._dealer = LeaseDealer()
             for callback in self.on_slowness:
                 callback()
         if slowness.cause and self._replicas and not self._loop.is_stalled:
@@ -170,14 +198,16 @@ class LeaseWithdrawal:
             log.warning("this store's disk refuses writes: it has given up %d leases", given_up)
 
     def _transfer(self, replica: Replica, now: float) -> bool:
-        """Transfer a lease, if another replica can take it.  The order of stores is fixed, so that the ranges of a group stay together."""
+        """Transfer a lease, if another replica can take it."""
         if not replica.holds_lease(now):
             return False
         behind = replica.stores_behind()
-        for replica_id, store in sorted(replica.successors(), key=lambda successor: successor[1]):
-            if store not in behind and replica_id not in replica.damaged_peers and why_no_transfer(self._context, store) is None:
-                return replica.transfer_lease(replica_id)
-        return False
+        able = {
+            store: replica_id
+            for replica_id, store in replica.successors()
+            if store not in behind and replica_id not in replica.damaged_peers and why_no_transfer(self._context, store) is None
+        }
+        return bool(able) and replica.transfer_lease(able[self._dealer.choose(replica.descriptor, able)])
 
     def _give_up(self, replica: Replica, now: float) -> bool:
         """Step down as the leader of a range, if another replica can lead it."""

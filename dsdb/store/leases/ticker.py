@@ -31,6 +31,7 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import has_writing_quorum
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, StoreFrame, SupportRequest
+from dsdb.store.shared.slowness import TIMER_SLACK
 
 log = logging.getLogger("dsdb.store")
 
@@ -66,6 +67,10 @@ BUSY_S = 3.0
 """Time after such a tick, or the waking of a group, until the store counts as idle."""
 BACKOFF_DOUBLINGS_MAX = 3
 """So an election may take about three seconds."""
+TICK_DITHER, DITHER_S = 0.2, 1.0
+"""The time between ticks varies by this part, for so long after a late one."""
+_GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
+"""The fractions of its multiples are evenly spread."""
 PERIOD_BITS = 62
 """Size of the random numbers that name periods of support, so that none is drawn twice."""
 
@@ -130,7 +135,7 @@ class Ticker:
         """Promises from an earlier run of this store may still stand, so no replica here votes."""
         self._next_request = 0.0
         self._idle_interval_s = max(context.config.support_interval_s, context.config.support_duration_s / IDLE_REQUESTS)
-        self._busy_until = 0.0
+        self._busy_until = self._dither_until = 0.0
         self._may_skip = False
         """The next round of requests may be left out."""
         self._peers: list[StoreId] = []
@@ -304,6 +309,9 @@ class Ticker:
         if not (self._loop.awake or self._is_barred or context.deadlines.has_waiters):
             due_s = min(self._next_request, context.liveness.next_lapse()) - now
             tick_s = min(max(due_s, tick_s / 10), self._idle_interval_s)
+        elif now < self._dither_until:
+            # Even intervals could keep step with the slices of a throttled process, and hide its stops.
+            tick_s *= 1 + TICK_DITHER * (2 * (self._rounds * _GOLDEN_RATIO % 1) - 1)
         if self._tick_at <= now or now + tick_s < self._tick_at:
             self._tick_at = now + tick_s
         next_at = min([self._tick_at, *[queue[0][0] for queue in (self._urgent_wakes, self._scheduled_wakes) if queue]])
@@ -321,7 +329,9 @@ class Ticker:
         self._tick_at = now
         context.deadlines.sweep(now)
         if self._peers or context.liveness.has_promises or context.slowness.cause:
-            self.lease_withdrawal.measure(now, max(now - self._due_at, 0.0))
+            self.lease_withdrawal.measure(now, late_s := max(now - self._due_at, 0.0))
+            if late_s > TIMER_SLACK * context.config.tick_interval_s:
+                self._dither_until = now + DITHER_S
         self.lease_withdrawal.tick(self._leaders, self._needed_peers, now)
         if self._is_barred and not context.liveness.is_barred(now):
             self._is_barred = False
@@ -451,7 +461,9 @@ class Ticker:
             replica.raft.set_leader_supported(False)
             self._loop.mark(replica.range_id)
         if freed:
-            self._schedule_wakes(freed, now, least_s=self._context.config.campaign_jitter_s)
+            # Writes wait, so the jitter is short.  A store that has only stalled together with this one gets a moment to ask again.
+            jitter_s = self._context.config.campaign_jitter_s
+            self._schedule_wakes(freed, now + jitter_s / 10, least_s=jitter_s / 4)
             log.info("store %d: store %d is silent; %d replicas may elect another leader", self._context.store_id, store, len(freed))
 
     # ---- Support ----

@@ -10,6 +10,7 @@ A follower that answers second decides nothing, but a wake-up and a sync for eac
 Invariants:
 - No follower waits longer than `StoreConfig.append_window_s` for a command.
 - If the quickest one fails, commits pause for `append_pause_s` at most.  The follower that answers then is the quickest from there on.
+- A store that is slow or drains does not count as the quickest, although it may answer first at times.
 - A command that follows a pause goes to all followers at once, and so does every command while a follower is missing.
 - Both times grow while commands take long to commit (`CommitLatency`).
 - Only commands of transactions are deferred.  Any other command takes the deferred ones with it.
@@ -71,7 +72,7 @@ class AppendBatching:
         context, raft = self._context, replica.raft
         stores = {voter: replica.stores.get(voter) for voter in raft.membership.voters if voter != replica.replica_id}
         ranks = {
-            voter: self._answered.get(store, 0)
+            voter: -1 if store in context.stopping_peers else self._answered.get(store, 0)
             for voter, store in stores.items()
             if store is not None and context.liveness.supported_until(store) > now and store not in context.disk_health.peers
         }

@@ -69,7 +69,9 @@ class DiskHealth:
         self._sync_at: float | None = None
         """When the sync in progress began."""
         self.longest_sync_s = 0.0
-        """Of the syncs that have ended since its reader reset it."""
+        """Of the syncs in the disk thread that have ended since its reader reset it.  It includes waits for other syncs."""
+        self.thread_sync_s = self._sync_began = 0.0
+        """The time of all these syncs, and the beginning of the last.  Pauses of the process count here."""
         self.peers: set[StoreId] = set()
         """Other stores that refuse writes, by their last report."""
         self.peer_states: dict[StoreId, DiskState] = {}
@@ -145,12 +147,14 @@ class DiskHealth:
 
     def begin_sync(self) -> None:
         """Record that a sync begins."""
-        self._sync_at = self._clock.now()
+        self._sync_at = self._sync_began = self._clock.now()
 
     def end_sync(self) -> None:
         """Record that the sync has ended."""
         if self._sync_at is not None:
-            self.longest_sync_s = max(self.longest_sync_s, self._clock.now() - self._sync_at)
+            now = self._clock.now()
+            self.longest_sync_s = max(self.longest_sync_s, now - self._sync_at)
+            self.thread_sync_s += now - self._sync_began
         self._sync_at = None
 
     def lasts_s(self, now: float) -> float:

@@ -148,7 +148,7 @@ class Delays(NamedTuple):
     pause_s: float = 0.0
     """The longest time for which its event loop stood still without working."""
     lag_s: float = 0.0
-    """How late its timers were on average, if its process used little processor time."""
+    """How late most of its timers were, if its process used little processor time."""
     sync_s: float = 0.0
     """The longest sync."""
 

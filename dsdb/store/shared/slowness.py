@@ -21,8 +21,12 @@ from dsdb.store.shared.messages import Delays, HealthReport
 
 SAMPLE_S = 1.0
 SAMPLES, OWN_RANK, PEER_RANK = 15, 5, 3
-LIMITS = Delays(pause_s=0.1, lag_s=0.006, sync_s=0.1)
-"""A store with shorter delays is healthy.  Timers are about a millisecond late on an idle machine."""
+LAG_SAMPLES = 7
+"""Lag counts in fewer samples.  Otherwise that of peers which were busy until this store held them up would hide it for long."""
+LIMITS = Delays(pause_s=0.1, lag_s=0.0015, sync_s=0.1)
+"""A store with shorter delays is healthy."""
+TIMER_SLACK = 0.02
+"""A timer may be late by this part of its time: a millisecond, and five at an idle node, whose periodic tasks all run together."""
 TIMES_WORSE = 4
 """A slow store's delay is so many times that of its peers."""
 NEGLIGIBLE_PART = 0.04
@@ -62,27 +66,37 @@ class Slowness:
         """The processor time when the current sample began, and at the last tick."""
         self._lags: list[float] = []
         """How late each tick of that sample was."""
-        self._pause_s = 0.0
+        self._pause_s = self._inline_sync_s = 0.0
+        """Its longest stall outside syncs, and in a sync that the event loop made itself."""
         self._hold_s = HOLD_MIN_S
         self._stalled_at = -math.inf
 
-    def note_tick(self, now: float, late_s: float, used_s: float) -> bool:
-        """Record a tick.  Return whether `end_sample` is due.  used_s: the processor time of all threads so far."""
+    def note_tick(self, now: float, late_s: float, used_s: float, blocked_s: float = 0.0) -> bool:
+        """Record a tick.  Return whether `end_sample` is due.
+
+        used_s: the processor time of all threads so far.  blocked_s: the time of syncs in the event loop since the last tick.
+        """
         worked_s, self._used_s = used_s - self._used_s, used_s
         self._lags.append(late_s)
-        if late_s > WORK_STRETCH * worked_s:
+        if late_s > worked_s and blocked_s >= late_s:
+            self._inline_sync_s = max(self._inline_sync_s, late_s)
+        elif late_s > WORK_STRETCH * worked_s:
             self._pause_s = max(self._pause_s, late_s - worked_s)
         return now >= self._began_at + SAMPLE_S
 
     def end_sample(self, now: float, sync_s: float | None, leaving: Collection[StoreId] = ()) -> HealthReport:
         """Decide anew whether this store is slow.  sync_s: the longest, None without any.  leaving: the peers that want no leases."""
         self._has_synced.append(sync_s is not None)
-        *lags, worst_s = sorted(self._lags)
-        self._gross.append(gross := Delays(self._pause_s, sum(lags) / max(len(lags), 1), sync_s or 0.0))
+        lags = sorted(self._lags)
+        # Bursts of work delay some ticks, but a throttle delays most.  Peers compare with the mean, which shows a crowded machine sooner.
+        mean_s = sum(lags[:-1]) / max(len(lags) - 1, 1)
+        lag_s = max(lags[(len(lags) - 1) // 2] - TIMER_SLACK * SAMPLE_S / len(lags), 0.0)
+        self._gross.append(gross := Delays(self._pause_s, mean_s, max(sync_s or 0.0, self._inline_sync_s)))
         is_starved = self._used_s - self._began_used_s < STARVED_SHARE * (now - self._began_at)
         # A loop that is late also starts a sync late, and notices its end late.
-        self._samples.append(Delays(gross.pause_s, gross.lag_s if is_starved else 0.0, max(gross.sync_s - 2 * worst_s, 0.0)))
-        self._began_at, self._began_used_s, self._lags, self._pause_s = now, self._used_s, [], 0.0
+        self._samples.append(Delays(gross.pause_s, lag_s if is_starved else 0.0, max(gross.sync_s - 2 * lags[-1], self._inline_sync_s)))
+        self._began_at, self._began_used_s, self._lags = now, self._used_s, []
+        self._pause_s = self._inline_sync_s = 0.0
         self._judge(now, leaving)
         is_writing = sum(self._has_synced) >= PEER_RANK
         return HealthReport(_ranked(self._samples, PEER_RANK), _ranked(self._gross, PEER_RANK), is_writing, bool(self.cause))
@@ -129,7 +143,8 @@ class Slowness:
 
 def _ranked(samples: Collection[Delays], rank: int) -> Delays:
     """Return the delay of each kind that so many samples reach."""
-    return Delays(*[sorted(kind)[-rank] for kind in zip(*samples)])
+    pauses, lags, syncs = zip(*samples)
+    return Delays(*[sorted(kind)[-rank] for kind in (pauses, lags[-LAG_SAMPLES:], syncs)])
 
 
 def _is_healthy(peer: HealthReport, own_s: float) -> bool:

@@ -53,6 +53,8 @@ def test_a_store_is_slow_after_five_bad_seconds_unless_its_peers_have_them_too(s
         pytest.param([Second(0.2, 0.3, 0.3)], id="busy on a shared machine"),
         pytest.param([SLOW_DISK, Second(sync_s=None), Second(sync_s=None)], id="the others write nothing"),
         pytest.param([Second(0.01), Second(0.01, 0.3), Second(0.01, 0.3)], id="the idlest on a crowded machine"),
+        pytest.param([Second(0.002), Second(0.0), Second(0.0)], id="coarse timers"),
+        pytest.param([Second(0.025, 0.12), Second(0.004, 0.08), Second(0.004, 0.08)], id="the busiest in equally short slices"),
         pytest.param([PAUSED, SLICED, SLICED], id="the busiest of equally slow nodes"),
         pytest.param([Second(0.01), Second(0.004), Second(0.004)], id="a little worse than the others"),
     ],
@@ -66,6 +68,21 @@ def test_a_crowded_machine_hides_no_long_delays(state: Second) -> None:
     assert Stores().run(5, state, Second(0.01), Second(0.01))[-1]
 
 
+def test_peers_that_were_busy_before_do_not_delay_the_verdict() -> None:
+    stores = Stores()
+    stores.run(20, *[Second(0.008, 0.6)] * 3)
+    assert stores.run(6, SLICED)[-1]
+
+
+def test_bursts_of_work_are_no_lag() -> None:
+    store = Slowness()
+    for second in range(5):
+        for tick in range(20):
+            store.note_tick(second, 0.03 if tick < 5 else 0.001, 0.15 * second + 0.03 * min(tick + 1, 5))
+        report = store.end_sample(second, None)
+    assert report.delays.lag_s == 0
+
+
 def test_only_frequent_stalls_count() -> None:
     for calm_s, is_slow in ((4, False), (1, True)):
         stores = Stores()
@@ -77,7 +94,7 @@ def test_each_relapse_keeps_a_store_slow_for_longer() -> None:
     for _ in range(3):
         assert stores.run(5, SLICED)[-1]
         lasted.append(stores.run(340).index(""))
-    assert lasted == [29, 89, 329]
+    assert lasted == [21, 81, 321]
     stores.run(5, SLICED)
     assert stores.run(40, leaving=(1,))[-1]
     assert not stores.all[0].is_stalling
