@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import closing
+from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 
@@ -31,6 +32,23 @@ def system_processor() -> ProcessorTimes:
 def used_time_of(processor: Processor) -> Callable[[], float]:
     """Return a source of `used_s` alone.  That of the system reads no file, and so keeps the GIL."""
     return time.process_time if processor is system_processor else lambda: processor().used_s
+
+
+def idle_cores(proc: Path = Path("/proc")) -> tuple[str, float]:
+    """Return a name for the cores that this process may use, and the sum of their idle seconds so far.
+
+    Processes with the same cores get the same name, also in different containers.  It is empty if the system does not tell.
+    """
+    try:
+        boot, lines = (proc / "sys/kernel/random/boot_id").read_text().strip(), (proc / "stat").read_text().splitlines()
+        cores = os.sched_getaffinity(0) if hasattr(os, "sched_getaffinity") else set()
+        names, rows = {f"cpu{core}" for core in cores}, [line.split() for line in lines if line.startswith("cpu")]
+        ticks = [int(idle) + int(io_wait) for name, _, _, _, idle, io_wait, *_ in rows if name in names]
+    except (OSError, ValueError):
+        return "", 0.0
+    if len(ticks) < len(cores) or not any(ticks):  # some containers renumber their cores, or show only zeros
+        return "", 0.0
+    return f"{boot} {sum([1 << core for core in cores]):x}", sum(ticks) / os.sysconf("SC_CLK_TCK")
 
 
 class ProcessorWaits:

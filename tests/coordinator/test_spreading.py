@@ -15,7 +15,7 @@ from dsdb.coordinator.load.families import cuts_by_size
 from dsdb.coordinator.load.layout import Layout, current_layout
 from dsdb.coordinator.load.routed import as_routed
 from dsdb.coordinator.load.spreading import Spread, SpreadInput, _is_worthwhile, plan_spread, present_sites
-from dsdb.coordinator.load.usage import NodeUsage, SampledTxn, UsageHistory
+from dsdb.coordinator.load.usage import NodeUsage, SampledTxn, UsageHistory, shared_cores
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.view import ClusterView, RangeView, StoreView
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
@@ -91,8 +91,9 @@ class World:
         retries: float = 0.0,
         is_routed: bool = False,
         margin: float = 0.05,
+        cores: float = 0.0,
     ) -> Spread | None:
-        """Plan with loads as the model has them.  error: a factor for that of store 1."""
+        """Plan with loads as the model has them.  error: a factor for that of store 1; cores: all stores share so many."""
         stores, count = list(self.view.stores), 150 * len(self.view.stores)
         txns = [SampledTxn(stores[at % (gateways or len(stores))], 1.0, 2 * at > count, draw(self.chance)) for at in range(count)]
         txns = [replace(txn, is_retry=at < retries * count, timestamps=int(txn.accesses[-1].is_write)) for at, txn in enumerate(txns)]
@@ -105,7 +106,7 @@ class World:
         given = SpreadInput(
             context=context, layout=self.layout, limits=self.limits, txns=txns, loads=loads, oracle=StoreId(1), margin=margin
         )
-        plan = finished(plan_spread(given))
+        plan = finished(plan_spread(replace(given, cores={tuple(stores): cores} if cores else {})))
         self.refusal = plan.refusal
         return None if plan.refusal else plan
 
@@ -211,6 +212,27 @@ def test_the_search_does_not_end_in_a_layout_that_only_moves_the_load() -> None:
 
     (world := World()).plan(draw, gateways=2)
     assert "one other node" not in world.refusal
+
+
+def test_nodes_on_one_machine_get_more_messages_only_if_it_has_cores_for_them() -> None:
+    def draw(chance: random.Random) -> list[Access]:
+        return use(chance, key(ITEM, chance.randrange(9999)), key(ITEM, chance.randrange(9999)))
+
+    assert World().plan(draw, cores=3.0) is not None
+    for cores in (1.0, 1.9):  # they are full already, or would be
+        assert (world := World()).plan(draw, cores=cores) is None
+        assert "would lack cores" in world.refusal
+
+
+def test_nodes_that_share_cores_have_those_that_they_use_and_the_idle_ones() -> None:
+    loads = {}
+    for number, cores in enumerate(["a", "a", "b", "", ""], 1):
+        history = UsageHistory(StoreId(number), 0.0)
+        history.add(NodeUsage(0.0, 0.0, []), 0.0)
+        for now in (2.0, 4.0):
+            history.add(NodeUsage(now / 2, now, [], cores=cores, idle_s=1000 + now / 4), now)
+        loads[StoreId(number)] = history.load()
+    assert shared_cores(loads) == {(1, 2): 1.25}
 
 
 def test_a_range_stays_with_its_only_gateway() -> None:

@@ -30,7 +30,7 @@ from dsdb.coordinator.load.following import Patience, has_affinity, plan_followi
 from dsdb.coordinator.load.homes import Homes, named_region
 from dsdb.coordinator.load.layout import Layout, current_layout
 from dsdb.coordinator.load.spreading import SPLITS_MAX, Spread, SpreadInput, heavy_groups, plan_spread, present_sites
-from dsdb.coordinator.load.usage import NodeLoad, SampledTxn, is_one_session
+from dsdb.coordinator.load.usage import NodeLoad, SampledTxn, is_one_session, shared_cores
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.store_reports import ReportCollector
 from dsdb.coordinator.view import RangeView, Site, site_of
@@ -101,7 +101,7 @@ STALLED_S = 15.0
 """Targets are given up if no range has moved towards them for this long."""
 REST_PER_ITEM_S = 0.0005
 """Least time between two groupings, for each range and table.  It keeps them below about 2 % of the time."""
-TURN_S, TURN_MAX_S = 0.003, 0.05
+TURN_S, TURN_MAX_S = 0.003, 0.015
 """Computations run half as long as the event loop has just run, within these limits.  So an overloaded node does not starve its plan."""
 
 HOT_PART = 0.7
@@ -451,6 +451,7 @@ class LoadBalancer:
             loads=_shares(loads),
             oracle=system.leaseholder,
             margin=SHIFT if self._settled else MARGIN + MARGIN_STEP * self._plans + NOISE_S / seconds,
+            cores=shared_cores(loads),
         )
         # With even loads, a plan can only gain by bringing together what is used together.  The first plan does that.
         is_even = self._plans > 0 and all(-4 * situation.margin < share - 1 < 1.5 * situation.margin for share in situation.loads.values())

@@ -5,6 +5,7 @@
 
 Invariants:
 - A plan lowers the predicted load of a node by a margin, and raises that of no busier one.  The margin grows with the work that it adds.
+- No plan adds work to nodes whose shared cores would then limit the rate.
 - Each split and each move has a price, so a plan has none that gains next to nothing.
 - No lease leaves its home (`homes`), and no plan takes nearly all load from the oracle to one other node.
 - Sites obey placements and `safety`, and bring no replicas closer together.
@@ -66,6 +67,7 @@ ERROR_MIN, ERROR_MAX = -0.5, 2.0
 """Bounds of the correction of a range's cost, as a part of it.  The rest of a store's error is work that no range causes."""
 PARTED_MAX = 0.7
 """No plan gives another node than the oracle's a larger part of the leaseholders' work.  The oracle would only follow it."""
+NO_CORES = "the nodes of a machine would lack cores for the added messages"
 
 
 class SpreadInput(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,6 +80,12 @@ class SpreadInput(msgspec.Struct, frozen=True, kw_only=True):
     loads: Mapping[StoreId, float]
     oracle: StoreId
     margin: float
+    cores: Mapping[tuple[StoreId, ...], float] = {}
+    """From `shared_cores`."""
+
+    def load_max(self, stores: tuple[StoreId, ...]) -> float:
+        """Return the load of some stores at which each of their shared cores is about as busy as the busiest node is now."""
+        return (1 - ADDED_MARGIN_MAX) * max(self.loads.values()) * self.cores.get(stores, math.inf)
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
@@ -119,6 +127,8 @@ def plan_spread(situation: SpreadInput) -> Steps[Spread]:
     for rearranging in (search.improve({}), search.gather(), search.deal()):
         yield from rearranging
         plans.append(search.result("", []))
+    if sum(situation.loads.values()) > situation.load_max(tuple(situation.loads)):  # the search for cuts would only slow the clients
+        return next((plan for plan in plans if not plan.refusal), msgspec.structs.replace(plans[0], refusal=NO_CORES))
     cutter = LoadCutter(layout, (yield from find_used_indexes(situation.txns, layout)), len(situation.loads))
     yield from cutter.weigh(situation.txns)
     for way, propose in cutter.ways.items():
@@ -156,6 +166,15 @@ def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, floa
         if new - old > rise_max:
             break
         margin = max(margin, LESSER_MARGIN)
+    return False
+
+
+def _fills_cores(situation: SpreadInput, after: Mapping[StoreId, float]) -> bool:
+    """Say whether some shared cores would get more work, and then limit the rate."""
+    for stores in situation.cores:
+        old, new = (sum([loads[one] for one in stores]) for loads in (situation.loads, after))
+        if new > max((1 + situation.margin) * old, situation.load_max(stores)):
+            return True
     return False
 
 
@@ -341,7 +360,7 @@ class _Search:
         if self._leaves_oracle():
             return "most of the load would only move to one other node"
         if _is_worthwhile(forecast.measured, loads, self._situation.margin, CROSSING_MARGIN * max(crossing**3 - forecast.crossing**3, 0)):
-            return ""
+            return NO_CORES if _fills_cores(self._situation, loads) else ""
         left = f"the best one leaves the busiest node {100 * max(loads.values()) / max(forecast.measured.values()):.0f} % of its load"
         return "no split would lower the load of its node enough" + f": {left}, and {divided}" * bool(splits)
 

@@ -9,7 +9,7 @@ Invariants:
 import math
 import random
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
@@ -40,6 +40,9 @@ class NodeUsage(msgspec.Struct, frozen=True, array_like=True):
     of_busiest_session: int = 0
     leaseholder_lookups: int = 0
     transactions: int = 0
+    cores: str = ""
+    idle_s: float = 0.0
+    """Both from `idle_cores`."""
 
 
 class NodeLoad(msgspec.Struct, frozen=True):
@@ -50,7 +53,22 @@ class NodeLoad(msgspec.Struct, frozen=True):
     statements: float = 0.0
     of_busiest_session: float = 0.0
     transactions: float = 0.0
+    idle: float = 0.0
     seconds: float = 0.0
+    cores: str = ""
+
+
+def shared_cores(loads: Mapping[StoreId, NodeLoad]) -> dict[tuple[StoreId, ...], float]:
+    """Return the stores that share their cores, and how many of these cores other programs leave them."""
+    machines: dict[str, list[StoreId]] = {}
+    for store_id, load in loads.items():
+        if load.cores and load.used:
+            machines.setdefault(load.cores, []).append(store_id)
+    return {
+        tuple(stores): max(loads[stores[0]].idle, 0.0) + sum([loads[one].used for one in stores])
+        for stores in machines.values()
+        if len(stores) > 1
+    }
 
 
 def is_one_session(loads: Collection[NodeLoad]) -> bool:
@@ -93,6 +111,8 @@ class UsageHistory:
         self._batches: deque[_Batch] = deque()
         self._keys = 0
         """Keys in all batches."""
+        self._cores = ""
+        """The cores whose idle time is in the readings."""
         self._heard_at = now
         self._lookups: int | None = None
         self.looked_up_at = -math.inf
@@ -101,10 +121,11 @@ class UsageHistory:
     def add(self, usage: NodeUsage, now: float) -> None:
         """Add a report."""
         readings, batches = self._readings, self._batches
-        if readings and usage.used_s < readings[-1][1]:
-            self.restart()  # the node has restarted
+        if readings and (usage.used_s < readings[-1][1] or usage.cores != self._cores):
+            self.restart()  # the node has restarted, or got other cores
+        self._cores = usage.cores
         if not readings or now - readings[-1][0] >= READING_S:
-            readings.append((now, usage.used_s, usage.busy_s, usage.statements, usage.of_busiest_session, usage.transactions))
+            readings.append((now, usage.used_s, usage.busy_s, usage.statements, usage.of_busiest_session, usage.transactions, usage.idle_s))
         while now - readings[0][0] > AGE_MAX_S:
             readings.popleft()
         if usage.samples:
@@ -132,7 +153,8 @@ class UsageHistory:
         last = self._readings[-1]
         first = next((reading for reading in reversed(self._readings) if last[0] - reading[0] >= seconds), self._readings[0])
         length, *totals = (new - old for new, old in zip(last, first))
-        return NodeLoad(*[total / length for total in totals] + [length])
+        used, busy, statements, of_busiest_session, transactions, idle = (total / length for total in totals)
+        return NodeLoad(used, busy, statements, of_busiest_session, transactions, idle, length, self._cores)
 
     @property
     def sample_count(self) -> int:

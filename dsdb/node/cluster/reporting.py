@@ -7,7 +7,7 @@ import msgspec
 from dsdb.coordinator.load.usage import NodeUsage
 from dsdb.coordinator.store_reports import REPORT, ReportReply, ReportRequest
 from dsdb.coordinator.view import DiskUse, NodeState
-from dsdb.env.processor import Processor
+from dsdb.env.processor import Processor, idle_cores, system_processor
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
@@ -50,7 +50,9 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
         if not is_first:  # a new coordinator knows nothing to hold yet
             self.store.loads.defer(request.held, is_sampling=request.samples_per_s > 0)
         samples = self.sampler.take(self.router.clock.now(), request.samples_per_s)
-        usage = NodeUsage(*self.processor(), samples, *self.count_statements(), self.sampler.leaseholder_lookups, self.sampler.transactions)
+        cores = idle_cores() if request.samples_per_s and self.processor is system_processor else ("", 0.0)
+        counts = *self.count_statements(), self.sampler.leaseholder_lookups, self.sampler.transactions
+        usage = NodeUsage(*self.processor(), samples, *counts, *cores)
         if request.homes is not None:
             self.homes.clear()
             self.homes.update(request.homes)
