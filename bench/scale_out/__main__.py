@@ -63,6 +63,8 @@ def report(experiment: Experiment, lone: Result | None, against: str | None, fun
     """Measure and print an experiment, and return its first result.  Keep the figures of one with the usual options."""
     name, results = experiment.chosen_load().name, measure(experiment)
     free = {field: getattr(experiment, field) for field in ("load", "nodes", "real", "by_hand", "routed")}
+    if experiment.nodes > max(SIZES):  # the usual lengths would take too long
+        free |= {"warm_up": experiment.warm_up, "transactions": experiment.transactions}
     is_kept = experiment.load in LOADS and experiment == Experiment(**free) and not against
     for result, other in zip(results, measure(experiment, against) if against else [None] * len(results)):
         nodes = f"{experiment.nodes} {'slowed' if experiment.real else 'virtual'} node{'s' * (experiment.nodes > 1)}"
@@ -132,8 +134,8 @@ def main(
 ) -> None:
     """Measure the rate of clusters.  Options with a * may be repeated.
 
-    Loads: (a) tenants in keys, (b) a schema for each tenant, (c) Django, (d) TPC-C, (e) no tenants, (f) reads through one gateway.
-    A number is the seed of a generated load.
+    Loads: (a) tenants in keys, (b) a schema for each tenant, (c) Django, (d) TPC-C, (e) no tenants, (f) reads through one gateway,
+    (g) TPC-C for thirty nodes.  A number is the seed of a generated load.
     """
     end_servers_on_sigterm()
     if regions:

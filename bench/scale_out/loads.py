@@ -9,4 +9,5 @@ LOADS = {
     "d": tpcc.tpcc(),
     "e": no_tenants.mixed(),
     "f": no_tenants.through_gateway(),
+    "g": tpcc.tpcc(90, 0.003)._replace(name="TPC-C with 90 warehouses", warm_up=20),
 }

@@ -105,6 +105,10 @@ class VirtualCluster:
 
     def keep_busy(self, clients: Clients) -> bool:
         """Run a burst of about two transactions for each client, and pause.  The coordinator sees its processor time magnified."""
+        views = [host.node.parts.coordinator.view for host in self._hosts.values()]
+        if not self._experiment.steady and any(view and view.targets for view in views):
+            self.sleep(PAUSE_S)  # the coordinator measures nothing until its moves have ended
+            return False
         self.set_pace("measurement")
         before = [machine.busy_s - machine.blocked_s for machine in self._machines]
         _ = clients.run_for(PAUSE_S) if self._experiment.steady else clients.run_count(len(clients))
