@@ -35,6 +35,8 @@ T = TypeVar("T")
 
 FOREVER_S = 10_000.0
 """No code waits so long.  If the next event is further away, the run has hung."""
+RUN_S_MAX = 3_600.0
+"""A long simulation that has not ended by then has hung, although the timers of its nodes go on."""
 RUNS_KEPT = 4
 """Garbage is collected once in so many runs, because each collection is slow."""
 
@@ -327,6 +329,14 @@ def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object,
     return result  # type: ignore[return-value]
 
 
+def _report_hang() -> None:
+    """Fail a run, and say where the tasks of the test wait."""
+    stacks = [[frame for frame, _ in task.iter_await_frames()] for task in trio_run.GLOBAL_RUN_CONTEXT.runner.tasks]
+    of_tests = [stack for stack in stacks if stack and not stack[0].f_globals["__name__"].startswith(("dsdb.", "trio."))]
+    lines = {" ▸ ".join(f"{frame.f_code.co_qualname}:{frame.f_lineno}" for frame in stack) for stack in of_tests}
+    raise AssertionError("\n  ".join([f"the run has not ended after {RUN_S_MAX:.0f} s", *sorted(lines)]))
+
+
 def run_simulation(heap: EventHeap, main: Callable[[], Awaitable[T]], seed: int) -> T:
     """Run a long simulation without garbage collection, which would take a tenth of the time."""
     # Freeze the imported modules, so that later collections skip them.
@@ -335,6 +345,7 @@ def run_simulation(heap: EventHeap, main: Callable[[], Awaitable[T]], seed: int)
         gc.freeze()
         atexit.register(gc.unfreeze)
     gc.disable()
+    heap.after(RUN_S_MAX, _report_hang)
     try:
         return run_in_simulated_time(main, heap=heap, seed=seed)
     finally:

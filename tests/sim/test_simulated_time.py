@@ -5,7 +5,7 @@ import time
 import pytest
 import trio
 
-from tests.sim.simulated_time import run_in_simulated_time
+from tests.sim.simulated_time import EventHeap, run_in_simulated_time, run_simulation
 
 
 def test_time_stands_still_while_a_worker_thread_runs() -> None:
@@ -36,3 +36,12 @@ def test_a_scope_that_ends_with_a_sleep_cancels_it() -> None:
         return scope.cancelled_caught, trio.current_time()
 
     assert [run_in_simulated_time(sleep_in_scope, limit_s) for limit_s in (1, 2, 3)] == [(True, 1), (True, 2), (False, 2)]
+
+
+def test_a_run_that_never_ends_fails_and_says_where_it_waits() -> None:
+    async def poll() -> None:
+        while True:  # noqa: ASYNC110 (stands for the timers of a node)
+            await trio.sleep(100)
+
+    with pytest.raises(AssertionError, match=r"has not ended after 3600 s\n.*poll"):
+        run_simulation(EventHeap(), poll, 1)
