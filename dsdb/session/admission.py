@@ -194,6 +194,8 @@ class Admission(TransactionSlots):
         """The time after which a statement is no longer short."""
         self.remote_lag_s: Callable[[int], float] = lambda _: 0.0
         """Returns the highest lag of the nodes that owe this one at least so many answers."""
+        self.on_wait: Callable[[], None] = lambda: None
+        """Wakes the sweep, without which idle transactions would keep their slots."""
         self.queued = self.refused = self.abandoned = 0
         """Transactions since the start that have waited, were refused, and whose clients gave up in the queue."""
         self.waited_s = 0.0
@@ -242,6 +244,7 @@ class Admission(TransactionSlots):
         return session in self._administrators
 
     async def _wait_in_queue(self, session: SessionState) -> bool:
+        self.on_wait()
         self.queued += 1
         tenant, now = _tenant_of(session), trio.current_time()
         is_retry = session.has_waited_in_vain and now - session.admitted_at < RETRY_S

@@ -82,6 +82,7 @@ class SessionServer:
         """The node replaces them with its own."""
         self.running = RunningStatements()
         self.admission = self.running.admission
+        self.admission.on_wait = self.running.wake_sweep
         self._ended_by_busiest = 0
         # In the order in which they began.
         self._sessions: dict[Session, None] = {}
@@ -160,7 +161,7 @@ class SessionServer:
         """Check running statements and idle transactions until cancelled."""
         task_status.started()
         while True:
-            if not self.running.sessions:
+            if not self.running.sessions and not self.admission.waiting:
                 self.running.sweep_asleep = woken = trio.Event()
                 with trio.move_on_at(min((session.idle_deadline for session in self.running.limited), default=NEVER)):
                     await woken.wait()

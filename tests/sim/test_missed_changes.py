@@ -13,6 +13,11 @@ def test_statements_and_log_ins_obey_a_missed_change(seed: int) -> None:
 
 
 @pytest.mark.long
+def test_a_seed_ends_whose_open_transactions_take_all_slots() -> None:
+    assert missed_changes.simulate(779805331).events["outcome: 42501"] > 20
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("mutant", catalog_mutants.MUTANTS, ids=lambda mutant: mutant.plant.__name__)
 def test_the_search_finds_a_planted_fault(mutant: catalog_mutants.CatalogMutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant.plant(monkeypatch)
