@@ -19,7 +19,7 @@ from dsdb.session.native.answer import error_message
 from dsdb.session.native.connection import NativeConnection
 from dsdb.session.native.handshake import NativeHandshake
 from dsdb.session.server import SessionServer
-from dsdb.sql.errors import ProtocolViolationError, SqlConnectionError, SqlError, TooManyConnectionsError
+from dsdb.sql.errors import InternalError, ProtocolViolationError, SqlConnectionError, SqlError, TooManyConnectionsError
 
 with deferrable_imports():
     from dsdb.session.postgres.connection import PostgresConnection
@@ -56,6 +56,11 @@ def final_error(error: ProtocolError | SqlError, *, is_native: bool) -> bytes:
     return encode_message(error_message(SESSION_STREAM, shown)) if is_native else error_response(shown, is_fatal=True)
 
 
+def failed_log_in() -> InternalError:
+    """Return the error for a bug before the session has begun."""
+    return InternalError("internal error", hint="The log of the node has more; please report it.")
+
+
 def claimed_tenant(data: bytes) -> Tenant | None:
     """Return the names in a client's first message, unchecked; None if that is incomplete or wrong."""
     with suppress(ProtocolError, SqlError):
@@ -85,13 +90,16 @@ async def _serve_admitted(server: SessionServer, stream: trio.abc.Stream, data: 
         await send_final_error(stream, error, data, server.limits)
     except (trio.BrokenResourceError, trio.ClosedResourceError):
         pass
+    except Exception:  # the root of a log-in
+        _LOG.exception("a log-in ended by an internal error")
+        await send_final_error(stream, failed_log_in(), data, server.limits)
     if connection is None:
         return
     try:
         if (ending := await connection.run()) is not None:
             await send_final_error(stream, ending, data, server.limits)
     except Exception:
-        # The root of a session's task: a bug ends this session, not the node.
+        # The root of the task: even the answer to a bug has failed.  An error now would wrongly say that the statement has not begun.
         _LOG.exception("session %d ended by an internal error", connection.session.session_id)
     finally:
         server.remove(connection.session)

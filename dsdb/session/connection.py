@@ -16,6 +16,7 @@ Invariants:
 - At most one task reads the connection at any time, and at most one writes to it: the connection's own task or, while that waits for a
   listener's next statement, a task that sends notifications.
 - Either a whole message is sent, or the connection ends.
+- The error that ends a session follows the answers to all statements that have begun.  Our driver sends an unanswered statement again.
 - Memory per client is limited to one read, `waiting_bytes_max` of messages, one answer (or one message of a stream), and what the
   session's budget allows: a large request, and the tables of one statement (`inputs`).
 
@@ -33,7 +34,7 @@ import trio
 from dsdb.protocol.errors import ProtocolError
 from dsdb.session.link import Link
 from dsdb.session.session import Session
-from dsdb.sql.errors import ProtocolViolationError, SqlError
+from dsdb.sql.errors import ProtocolViolationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
 from dsdb.timeline import Purpose, spending
@@ -115,6 +116,9 @@ class ClientConnection(abc.ABC, Generic[Message]):
                 self._nursery = nursery
                 # Each level of awaits costs time whenever a task continues, so statements run in a new task with a short stack.
                 nursery.start_soon(self._serve_session, nursery)
+        except Exception as error:
+            # The root of a session: a bug ends the session, not the node.
+            await self._answer_bug(error)
         finally:
             self._requests.close()
             self._answers.close()
@@ -124,6 +128,18 @@ class ClientConnection(abc.ABC, Generic[Message]):
         if self._fault is not None:
             self.session.ending = self._fault if isinstance(self._fault, SqlError) else ProtocolViolationError(str(self._fault))
         return None if self._is_sending or self._is_at_end else self.session.ending
+
+    async def _answer_bug(self, error: Exception) -> None:
+        """Send the answers that are owed, and choose the error that ends the session."""
+        session = self.session
+        session.ending = shown = session.fail_statement(error)
+        if session.running_id or self._outbox:
+            session.ending = UnknownOutcomeError(shown.message, detail="The last statement may have taken effect.", hint=shown.hint)
+        if session.running_id:
+            self._answer_interruption(session.running_id, session.ending)
+        if not self._is_sending:
+            with trio.move_on_after(self._limits.linger_seconds), suppress(ClientGoneError):
+                await self._flush()
 
     def _break_cycles(self) -> None:
         """Let reference counting free the session.  Clients that keep reconnecting would keep the garbage collector busy."""
@@ -282,7 +298,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
 
     def _note_end(self) -> None:
         """Act on the poller's report that the client has left, before the next sweep would."""
-        if not self.is_reading_input and self._nursery is not None and self.session.running_s >= self._limits.watch_seconds:
+        will_notice = self.is_reading_input and self.session.state not in self.session.state.admission.waiting
+        if not will_notice and self._nursery is not None and self.session.running_s >= self._limits.watch_seconds:
             self._is_at_end |= self._cancel_abandoned()
 
     def _watch(self) -> None:

@@ -15,6 +15,7 @@ from dsdb.session.native.connection import NativeConnection
 from dsdb.session.native.reports import Reporter
 from dsdb.session.native.runs import RUNS_MAX
 from dsdb.session.server import SessionServer
+from dsdb.session.session import Session
 from dsdb.sql.errors import InvalidPasswordError
 from dsdb.sql.passwords.scram import ServerExchange
 
@@ -40,6 +41,14 @@ class NativeHandshake:
         self._first = hello.scram
         server, client = self._server, msgspec.structs.replace(client, requires_quorum=hello.requires_quorum)
         session = await server.open(user=hello.user, database=hello.database, settings=hello.options, client=client, prove=self._prove)
+        try:
+            return await self._welcome(session, hello)
+        except BaseException:
+            server.remove(session)
+            raise
+
+    async def _welcome(self, session: Session, hello: Hello) -> NativeConnection:
+        server = self._server
         session.state.is_of_owner = server.log_ins.is_owner(hello.owner_token)
         if hello.takes_notifications:
             session.allow_listening()
@@ -54,11 +63,7 @@ class NativeHandshake:
             runs_max=RUNS_MAX,
             report=None if reporter is None else reporter.next_report(),
         )
-        try:
-            await self._stream.send_all(encode_message(welcome))
-        except BaseException:
-            server.remove(session)
-            raise
+        await self._stream.send_all(encode_message(welcome))
         return NativeConnection(self._stream, session, self._reader, self._side, self._inbox, hello.last_type, reporter)
 
     async def _prove(self, exchange: ServerExchange) -> None:

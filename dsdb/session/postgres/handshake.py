@@ -73,6 +73,14 @@ async def accept_postgres(stream: trio.abc.Stream, data: bytes, server: SessionS
     client = msgspec.structs.replace(client, is_replication=_is_replication(first.parameters.get("replication", "false"), server))
     database = first.parameters.get("database") or name
     session = await _log_in(stream, data, server, client, user=name, database=database, settings=_settings(first.parameters))
+    try:
+        return _connection_of(session, stream, data, server, client)
+    except BaseException:
+        server.remove(session)
+        raise
+
+
+def _connection_of(session: Session, stream: trio.abc.Stream, data: bytes, server: SessionServer, client: Client) -> PostgresConnection:
     session.cancel_secret = secrets.randbits(32)
     reader = MessageReader(message_bytes_max=server.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
     if client.is_replication and server.publisher is not None:
