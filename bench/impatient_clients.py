@@ -20,9 +20,10 @@ from typing import NamedTuple, TypeAlias
 from urllib.parse import urlsplit
 
 COMMITTED, TIMED_OUT, CLOSED = "committed", "timed out", "closed"
-ATTEMPTS_MAX, CONNECTS_PER_S = 3, 100
+ATTEMPTS_MAX, CONNECTS_PER_S = 3, 300
 WAYS = ("reconnect", "cancel", "statement_timeout", "never")
 """How a client gives up."""
+_KEPT_BYTES = 4096
 _READY, _KEY = b"Z\0\0\0\5", b"K\0\0\0\x0c"
 _ERROR = re.compile(rb"\0V(ERROR|FATAL)\0C(\w{5})\0")
 
@@ -77,7 +78,7 @@ class _Connection:
                 yield
                 if not (data := self._socket.recv(65536)):
                     raise ConnectionResetError
-                self._answer += data
+                self._answer = self._answer[-_KEPT_BYTES:] + data
         except OSError:
             self.close()
         return found[2].decode() if (found := _ERROR.search(self._answer)) else "" if self._socket else CLOSED
@@ -116,11 +117,13 @@ class Clients:
         transaction, self._transaction = self._transaction, lambda: ["SELECT 1"]
         self.offer(CONNECTS_PER_S, len(self._all) / CONNECTS_PER_S)
         self._transaction = transaction
+        while len(self._free) < len(self._all):
+            self.offer(0, 0.1)
 
     def offer(self, rate: float, seconds: float) -> list[Attempt]:
         """Make so many requests a second, and return the attempts that end meanwhile.  With an infinite rate no connection rests."""
-        self._attempts, due = [], time.monotonic()
-        until = due + seconds
+        self._attempts, until = [], time.monotonic() + seconds
+        due = until - seconds if rate else math.inf
         while (now := time.monotonic()) < until:
             while due <= now and self._free:
                 self._begin(self._free.popleft())

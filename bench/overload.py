@@ -37,6 +37,7 @@ RECOVERED = 0.99
 SETUP = (
     "CREATE TABLE accounts (id int PRIMARY KEY, balance bigint NOT NULL)",
     "CREATE TABLE transfers (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), source int, target int)",
+    "CREATE TABLE documents (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), body text)",
     f"INSERT INTO accounts SELECT n, 0 FROM generate_series(0, {ROWS}) n",
     "ANALYZE accounts",
 )
@@ -66,6 +67,8 @@ LOADS: dict[str, Callable[[], list[str]]] = {
     "transfers": transfer,
     "hot-row": partial(transfer, is_hot=True),
     "reports": lambda: [f"SELECT count(DISTINCT md5((id + {random.randrange(ROWS)})::text)) FROM accounts"],
+    "documents": lambda: [f"INSERT INTO documents (body) VALUES (repeat(md5('{random.random()}'), 4000)) RETURNING body"],
+    "exports": lambda: [f"SELECT id, repeat(md5(id::text), 8) FROM accounts WHERE id % 10 = {random.randrange(10)}"],
 }
 
 
@@ -103,7 +106,7 @@ def measure(urls: Sequence[str], load: str, plan: Plan, leases_lost: Callable[[]
     with closing(Clients(urls, FEW_CONNECTIONS, LOADS[load], "never", TIMEOUT_S)) as few:
         few.offer(math.inf, CALM_S)
         capacity = max(len(in_time(few.offer(math.inf, CAPACITY_S), math.inf)), 1) / CAPACITY_S
-    found, timeout_s = {}, math.inf if plan.gives_up == "never" else TIMEOUT_S
+    found, timeout_s = {}, math.inf if plan.gives_up in ("never", "statement_timeout") else TIMEOUT_S
     with closing(Clients(urls, plan.connections, LOADS[load], plan.gives_up, TIMEOUT_S)) as clients:
         clients.connect()
         click.echo(f"  {load}: capacity {capacity:.0f}/s; at half of it {_median_ms(clients.offer(capacity / 2, CALM_S))}")
