@@ -11,7 +11,7 @@ Invariants:
 - A refused client gets the reason in its own protocol.  The node logs it once in REFUSAL_LOG_S for each host and reason, because a refused
   node keeps trying.
 - At most OPENINGS_MAX connections may still owe their first bytes.  One more closes the oldest, so silent clients never block others.
-- A client that is closed for a limit gets an error too: PostgreSQL's if its protocol is unknown, and an alert during a TLS handshake.
+- A client that is closed for a limit or a bug gets an error too: PostgreSQL's if its protocol is unknown, and an alert in a TLS handshake.
 - Clients wait in a `LogInQueue` before their handshake, and those that cause an overload in one of their own.  Nodes never wait, except
   those of 0.5 with TLS, nor do requests to cancel in plain text.
 """
@@ -37,7 +37,7 @@ from dsdb.protocol.frames import SQL_MAGIC_PREFIX
 from dsdb.protocol.postgres.messages import ACCEPTS_TLS, POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, is_cancel_request, is_postgres
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
-from dsdb.session.accept import claimed_tenant, final_error, send_final_error
+from dsdb.session.accept import claimed_tenant, failed_log_in, final_error, send_final_error
 from dsdb.session.admission import Admission
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import Client
@@ -144,7 +144,9 @@ class LogInQueue:
         return gap_s
 
     def _charge(self, gap_s: float) -> None:
-        self._due_at = max(self._due_at, trio.current_time() - BURST_S) + gap_s * (OVERLOAD_GAPS if self.is_overloaded() else 1)
+        now = trio.current_time()
+        # An overloaded node does not catch up.  Otherwise the slower it is, the more of its time would go to log-ins.
+        self._due_at = now + OVERLOAD_GAPS * gap_s if self.is_overloaded() else max(self._due_at, now - BURST_S) + gap_s
 
 
 class _Opening(msgspec.Struct):
@@ -213,12 +215,12 @@ class ConnectionDispatcher:
 
     async def _greet(self, stream: NodeStream, nursery: trio.Nursery) -> None:
         """Serve a connection until it ends."""
-        opening = _Opening(stream, trio.move_on_after(OPENING_S))
+        opening, connected_at = _Opening(stream, trio.move_on_after(OPENING_S)), trio.current_time()
         try:
             with opening.scope as scope:
                 await self._open(opening, nursery)
             if not scope.cancelled_caught:
-                await self._dispatch(opening.stream, opening.data)
+                await self._dispatch(opening.stream, opening.data, connected_at)
             elif trio.current_time() < scope.deadline:
                 _dismiss(opening, TooManyConnectionsError("too many connections have not begun their log-in", hint=_TRY_AGAIN))
             else:
@@ -227,6 +229,11 @@ class ConnectionDispatcher:
             self._log_refusal(stream, str(error))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the client has left
+        except Exception:
+            # The task's root logs it.  A session has closed its connection by now, so only a client without one gets this error.
+            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+                _dismiss(opening, failed_log_in())
+            raise
         finally:
             if not isinstance(stream, TcpStream) or stream.sock.fileno() != -1:  # a session has closed its own
                 with trio.CancelScope(shield=True):
@@ -277,7 +284,7 @@ class ConnectionDispatcher:
             tenant = claimed_tenant(opening.data)
         return self.admission.sheds(_peer_of(opening.stream).rpartition(":")[0], tenant)
 
-    async def _dispatch(self, stream: NodeStream, data: bytes) -> None:
+    async def _dispatch(self, stream: NodeStream, data: bytes, connected_at: float) -> None:
         identity = stream.identity
         if data == RPC_MAGIC:
             refusal = self._refusal_of_node(identity)
@@ -298,6 +305,7 @@ class ConnectionDispatcher:
                     host=_peer_of(stream).rpartition(":")[0],
                     ends=getattr(stream, "ends", ()),
                     encryption=Encryption(*stream.describe()) if isinstance(stream, TlsStream) else None,
+                    connected_at=connected_at,
                 )
                 await self._serve_client(stream, data, client=client)
             else:

@@ -21,7 +21,7 @@ import math
 import re
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Mapping
-from itertools import islice, takewhile
+from itertools import islice
 from typing import ClassVar, NamedTuple
 
 import trio
@@ -32,6 +32,7 @@ from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.session.state.session_state import SessionState, TransactionSlots
 from dsdb.timeline import Purpose
 
+# The number of slots.
 SLOTS, SLOTS_LAGGING, SLOTS_MIN = 32, 16, 4
 """Slots of a calm node; the fewest to which lag reduces them; the fewest while clients give up."""
 RESERVED_SLOTS = 8
@@ -44,18 +45,26 @@ LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
 """On a busy node, a lower lag has the same effect while the median age of the transactions is above this."""
 LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
 """Weight and limit of one sample in that average, so that a single stall changes nothing."""
+
+# The transactions that take a slot.
 STALLED_S, STALLED_LAGS = 0.1, 10
 """A statement is long, or blocked by a lock or a failed range, once it has run for this time plus so many lags."""
 COUNTED_S = 2.0
 """A transaction counts for so long at most, or for the clients' patience in an overload."""
-AGE_PART, STALE_PART, REFUSAL_PART = 0.15, 0.6, 0.85
+CONVOY_S = 30.0
+"""Waits for locks are a convoy, and not a blockage, if all would end within this time at the present rate."""
+
+# The queue in an overload.
+AGE_PART, STALE_PART, REFUSAL_PART = 0.2, 0.6, 0.7
 """Parts of the clients' patience: the target for the median age of admitted transactions, and the waits after which a transaction comes
-last, and is refused.  Earlier refusals would only bring more retries."""
+last, and is refused.  Earlier refusals bring more retries.  After later ones clients time out and reconnect, which costs far more."""
 REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
 REFUSALS_MAX = 64
 """At one sweep."""
 RETRY_S, RETRIES_PASSED = 0.2, 64
 """A session that returns so soon after a wait in vain has not backed off.  Others may pass so many such retries."""
+
+# The evidence of an overload.
 PROBE_EVERY = 32
 """One of so many transactions is never refused.  It shows whether clients still give up, and is admitted if its own does not."""
 GIVEN_UP_MIN, GIVEN_UP_PART = 8, 0.2
@@ -66,14 +75,15 @@ OVERLOAD_S_MIN = 3.0
 """An overload ends after so long without that evidence, or after twice the clients' patience."""
 PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
 """Bounds of the estimated patience: from above, and from below as a part of its peak."""
-CONVOY_S = 30.0
-"""Waits for locks are a convoy, and not a blockage, if all would end within this time at the present rate."""
+
+# Limits of the work for long queues.
 LONG_QUEUE = 300
+"""A busy node with more waiting transactions sweeps less often."""
 TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
 
 _CHARS_MAX = 4096
-_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*|(?!))*+"
+_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*)*+"
 _CHEAP = re.compile(rf"(?is){_COMMENTS}(?:(?:SHOW|SET|RESET|CANCEL|DISCARD|DEALLOCATE|CLOSE|UNLISTEN)\b|SELECT 1[\s;]*$)")
 """Statements that never wait.  Pools send them to check and reset their connections."""
 _ADMINISTRATIVE = re.compile(
@@ -117,6 +127,10 @@ class _Waiter(Pending[bool], kw_only=True):
 
     purpose: ClassVar[Purpose] = Purpose.ADMISSION
     since: float
+    requested_at: float
+    """When its client began to wait, perhaps for its log-in."""
+    statements: int
+    """The node's useful statements up to `since`."""
     is_probe: bool
     is_retry: bool
 
@@ -168,8 +182,10 @@ class Admission(TransactionSlots):
 
     is_limited = True
 
-    def __init__(self) -> None:
+    def __init__(self, count_statements: Callable[[], int] = int) -> None:
+        """count_statements: returns how many have ended at this node."""
         super().__init__()
+        self._count_statements = count_statements
         self.limit = SLOTS
         self.waiting: dict[SessionState, _Waiter] = {}
         """The oldest first."""
@@ -248,9 +264,13 @@ class Admission(TransactionSlots):
         self.queued += 1
         tenant, now = _tenant_of(session), trio.current_time()
         is_retry = session.has_waited_in_vain and now - session.admitted_at < RETRY_S
-        waiter = _Waiter(since=now, is_probe=not self.queued % PROBE_EVERY, is_retry=is_retry)
+        requested_at = session.connected_at if now - session.connected_at < self._overload.patience_s else now
+        is_probe = not self.queued % PROBE_EVERY
+        waiter = _Waiter(since=now, requested_at=requested_at, statements=self._useful_statements(), is_probe=is_probe, is_retry=is_retry)
         self.waiting[session] = self._queues.setdefault(tenant, OrderedDict())[session] = waiter
-        session.admitted_at = math.inf
+        session.admitted_at, session.connected_at = math.inf, -math.inf
+        if session in self.slots:
+            self.remove(session)  # it has kept the slot to send its last result
         try:
             return await waiter.wait()
         finally:
@@ -258,6 +278,21 @@ class Admission(TransactionSlots):
             self.waited_s += session.admitted_at - waiter.since
             if session in self.waiting:
                 self._dequeue(tenant, session)
+
+    def deadline_of(self, session: SessionState, timeout_s: float) -> float:
+        """Return a new deadline for a statement that has reached its timeout.  It has passed, unless the queue has made the statement late.
+
+        Without a queue, all sessions would take turns with their statements.  With it, the first statement waits for whole transactions.
+        So that one fails only if a statement for each waiting session takes longer than the timeout, and the slots cannot grow.
+        """
+        if (waiter := self.waiting.get(session)) is None:
+            return min(session.admitted_at, trio.current_time()) + timeout_s
+        now, ended = trio.current_time(), self._useful_statements() - waiter.statements
+        return now + timeout_s if self.limit > SLOTS or ended * timeout_s >= len(self.waiting) * (now - waiter.since) else -math.inf
+
+    def _useful_statements(self) -> int:
+        # A wait in vain ends up to three: BEGIN, the one that has waited, and ROLLBACK.
+        return self._count_statements() - 3 * (self.refused + self.abandoned)
 
     def _dequeue(self, tenant: Tenant, session: SessionState) -> _Waiter:
         del self._queues[tenant][session]
@@ -271,7 +306,7 @@ class Admission(TransactionSlots):
             self._admit(self._next_tenant())
 
     def remove(self, session: SessionState) -> None:
-        """Forget a session that has ended."""
+        """Forget the last transaction of a session."""
         for sessions in (self.slots, self._administrators, self._contenders, self._locked):
             sessions.discard(session)
         self.admit_next()
@@ -295,8 +330,8 @@ class Admission(TransactionSlots):
     def _newest(self, queue: OrderedDict[SessionState, _Waiter]) -> SessionState:
         """Prefer a first attempt.  Otherwise retries would make new requests fail too, and keep an overload alive after its cause."""
         recent = trio.current_time() - AGE_PART * self._overload.patience_s
-        newest = takewhile(lambda each: each[1].since >= recent, islice(reversed(queue.items()), RETRIES_PASSED))
-        return next((session for session, waiter in newest if not waiter.is_retry), next(reversed(queue)))
+        newest = [session for session, waiter in islice(reversed(queue.items()), RETRIES_PASSED) if waiter.requested_at >= recent]
+        return min(newest, key=lambda session: queue[session].is_retry, default=next(reversed(queue)))
 
     def _next_tenant(self) -> Tenant:
         """Choose a tenant whose database, and then whose role, has the fewest slots.  So they share time, and not only turns."""
@@ -369,13 +404,13 @@ class Admission(TransactionSlots):
         elif len(self.slots) < self.limit / 2:
             self.limit = max(self.limit * DECAY, SLOTS)
 
-    def _refuse(self, arrived_by: float) -> None:
+    def _refuse(self, requested_by: float) -> None:
         due = (
             (tenant, session)
             for tenant, queue in self._queues.items()
             if tenant in self._overload.impatient
-            for session, waiter in takewhile(lambda each: each[1].since <= arrived_by, queue.items())
-            if not waiter.is_probe
+            for session, waiter in queue.items()
+            if waiter.requested_at <= requested_by and not waiter.is_probe
         )
         for tenant, session in list(islice(due, REFUSALS_MAX)):
             self._dequeue(tenant, session).settle(False)

@@ -83,6 +83,8 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
     is_replication: bool = False
     token_role: RoleDescriptor | None = None
     """The role against which the console has checked its token."""
+    connected_at: float = float("-inf")
+    """When the node accepted the connection, in trio's time."""
 
 
 ANYBODY = Client()

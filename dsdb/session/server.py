@@ -222,6 +222,7 @@ class SessionServer:
             catalog = await self.log_ins.check_database(database, role)
             session = self._admit(user, database, (catalog and catalog.role_by_id(role.role_id)) or role, catalog, settings)
             session.state.host, session.state.ends, session.encryption = client.host, client.ends, client.encryption
+            session.state.connected_at = client.connected_at
             session.state.proved_identity = f"scram-sha-256:{user}" if client.needs_password else client.user and f"cert:{client.user}"
             found = None if catalog is None else catalog.database(database)
             if not has_defaults:

@@ -106,7 +106,7 @@ class RunningStatements:
         """None unless the operator has asked for them."""
         self.lateness = Lateness()
         """The sweep sets it."""
-        self.admission = Admission()
+        self.admission = Admission(lambda: self.ended)
 
     def count_slots(self, now: float, *, lag_s: float) -> None:
         """Tell admission control what the admitted transactions do.  lag_s: how late this sweep is."""
@@ -161,6 +161,7 @@ class Session:
         # The statement's start and deadline in trio's time.
         self._began = 0.0
         self.deadline = NEVER
+        self._timeout_s = 0.0
         # The deadline of its transaction, and `ended_transactions` when that was set.
         self._transaction_deadline, self._timed_transaction = NEVER, 0
         # The text of the running statement, or the start of the last one.
@@ -292,11 +293,17 @@ class Session:
         elif now >= self._transaction_deadline:
             self._end_long_transaction()
         elif now >= self.deadline:
-            self.deadline = NEVER
-            self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
+            self._time_out(now)
         elif now - self._began >= self.limits.watch_seconds:
             self.watch()
         return is_behind
+
+    def _time_out(self, now: float) -> None:
+        """Cancel the statement, unless it is late only because of its wait for admission."""
+        self.deadline = self._running_statements.admission.deadline_of(self.state, self._timeout_s)
+        if now >= self.deadline:
+            self.deadline = NEVER
+            self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
 
     @property
     def idle_deadline(self) -> float:
@@ -456,8 +463,8 @@ class Session:
 
     def restart_timeout(self, timeout_ms: int = 0) -> None:
         """Give a statement, such as the next of a text, its own time.  timeout_ms: 0 for the setting as it is now."""
-        now, timeout_ms = self._now(), timeout_ms or self.state.settings.statement_timeout_ms
-        self.deadline = now + timeout_ms / 1000 if timeout_ms else NEVER
+        now, self._timeout_s = self._now(), (timeout_ms or self.state.settings.statement_timeout_ms) / 1000 or NEVER
+        self.deadline = now + self._timeout_s
         self._time_transaction(now)
 
     def _time_transaction(self, now: float) -> None:
@@ -567,4 +574,8 @@ class Session:
         if self.state.status is TransactionStatus.ACTIVE and self.is_abandoned:
             self._note_given_up()
         if self.state.transaction is not None or self.state.temporary.schema_id is not None or self.state.locks.claims:
-            await self.executor.end(self.state)
+            try:
+                await self.executor.end(self.state)
+            except Exception:
+                # The root of the clean-up: the client must still learn why its session ends.
+                _LOG.exception("internal error at the end of session %d", self.session_id)

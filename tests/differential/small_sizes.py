@@ -4,6 +4,7 @@ Blocks have eight rows in several pages and runs, record batches a few rows, wri
 Values of 40 bytes are stored apart from their rows.
 Equal queries run in different ways: locally, as broadcast or hash joins, repartitioned, gathered, and with late materialisation.
 Indexes are intersected if that spares any lookup.
+A process begins with one slot, so that concurrent transactions wait for admission.
 
 with small_sizes(): dsdb.connect()                       an embedded node
 python -m tests.differential.small_sizes start …         `dsdb start`, as the launcher of a `ProcessCluster`
@@ -149,7 +150,7 @@ def small_sizes() -> Iterator[None]:
 def main() -> None:
     from dsdb.cli.main import main as run
 
-    with small_sizes():
+    with small_sizes(), mock.patch("dsdb.session.admission.SLOTS", 1):
         run([*sys.argv[1:], *["--python"] * (sys.argv[1:2] == ["start"])], prog_name="dsdb")
 
 

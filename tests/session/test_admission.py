@@ -5,7 +5,7 @@ import math
 import weakref
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 
 import pytest
 import trio
@@ -287,6 +287,52 @@ def test_a_lagging_leaseholder_slows_only_the_gateways_that_wait_for_it(monkeypa
         monkeypatch.setattr("dsdb.node.foreground.sleep_until", lambda due: trio.sleep_until(due + 0.05))
         assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE") < admission.SLOTS_LAGGING + 1
         assert await limit_with("SELECT pg_sleep(0.1)") >= admission.SLOTS
+
+    play(body)
+
+
+@pytest.mark.parametrize(("statements", "clients", "answer"), [(8, 20, ""), (1, 80, "E 57014")])
+def test_a_waiting_statement_times_out_only_if_it_would_without_a_queue(statements: int, clients: int, answer: str) -> None:
+    async def body(scene: Scene) -> None:
+        client, _ = await connect(scene.hosts, scene.one)
+        await values(client, "SET statement_timeout = '1s'")
+        async with scene.crowd(WORK if statements == 1 else f"BEGIN; {f'{WORK}; ' * statements} COMMIT", clients):
+            await trio.sleep(2)
+            began = trio.current_time()
+            assert await values(client, "SELECT pg_sleep(0.95)::text") == [answer]
+            assert trio.current_time() - began < 1.1 if answer else trio.current_time() - began > 3
+            assert await values(client, "SELECT pg_sleep(1.1)") == ["E 57014"]
+
+    play(body)
+
+
+@pytest.mark.long
+def test_a_client_that_has_waited_for_its_log_in_is_refused_before_its_timeout() -> None:
+    async def body(scene: Scene) -> None:
+        async with scene.crowd(WORK, 120, TIMEOUT_S):
+            await trio.sleep(6)
+            client, _ = await connect(scene.hosts, scene.one)
+            await trio.sleep(1)
+            with pytest.MonkeyPatch.context() as patch, trio.fail_after(TIMEOUT_S - 1):
+                patch.setattr(admission, "PROBE_EVERY", 10**6)
+                assert await values(client, WORK) == ["E 53000"]
+
+    play(body)
+
+
+def test_a_query_keeps_its_slot_while_its_result_streams() -> None:
+    async def body(scene: Scene) -> None:
+        reader, other, executor = await scene.session(), await scene.session(), scene.one.parts.executor
+        [statement] = await executor.prepare_in_thread("SELECT * FROM generate_series(1, 100000)")
+        scene.admission.limit, scene.admission.sweep = 1, lambda *_: None
+        scene.admission.slots.add(reader.state)
+        reader.state.needs_admission = False
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(other.run, "SELECT 2")
+            await trio.sleep(0.01)
+            async with aclosing((await executor.run(reader.state, statement, ())).batches):
+                assert list(scene.admission.waiting) == [other.state]
+            assert await reader.value("SELECT 3") == 3, "its next statement passes the slot on"
 
     play(body)
 

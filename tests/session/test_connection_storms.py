@@ -145,9 +145,9 @@ async def test_in_an_overload_even_an_idle_loop_takes_few_log_ins_and_mostly_the
     for number in range(20):
         clients.append(port.connect(log_in(number)))
         await busy_until(lambda: len(port.waiters) == len(clients))
-    port.clock.jump(1 + 3.5 * OVERLOAD_GAPS * LOG_IN_GAP_S)
-    await busy_until(lambda: len(port.users()) >= 4)
-    await trio.testing.wait_all_tasks_blocked()
+    for _ in range(4):
+        port.clock.jump(1)  # however late the loop is, it takes one
+        await trio.testing.wait_all_tasks_blocked()
     assert port.users() == {0, 17, 18, 19}
     queue.is_overloaded = lambda: False
     port.clock.jump(OVERLOAD_GAPS * LOG_IN_GAP_S)

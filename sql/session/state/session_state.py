@@ -112,6 +112,8 @@ class SessionState:
     admission = TransactionSlots()
     needs_admission = False
     """Whether its present or next transaction has yet to be admitted."""
+    connected_at = float("-inf")
+    """When the node accepted its connection, in trio's time; forgotten at its first wait for admission."""
     admitted_at = 0.0
     """When it last left the queue for admission, in trio's time; infinite while it is there."""
     has_waited_in_vain = False
