@@ -83,7 +83,7 @@ TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
 
 _CHARS_MAX = 4096
-_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*)*+"
+_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*|(?!))*+"
 _CHEAP = re.compile(rf"(?is){_COMMENTS}(?:(?:SHOW|SET|RESET|CANCEL|DISCARD|DEALLOCATE|CLOSE|UNLISTEN)\b|SELECT 1[\s;]*$)")
 """Statements that never wait.  Pools send them to check and reset their connections."""
 _ADMINISTRATIVE = re.compile(
@@ -299,6 +299,12 @@ class Admission(TransactionSlots):
         if not self._queues[tenant]:
             del self._queues[tenant]
         return self.waiting.pop(session)
+
+    def pass_slot(self, session: SessionState, *, is_streaming: bool) -> None:
+        """Give the slot that a session has freed to a waiting transaction, unless most of its result is still to be computed."""
+        if is_streaming:
+            self.slots.add(session)
+        self.admit_next()
 
     def admit_next(self) -> None:
         """Give the free slots to waiting transactions."""

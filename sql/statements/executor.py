@@ -232,9 +232,7 @@ class StatementExecutor:
                     (admission := session.admission).slots.discard(session)
                     session.needs_admission = admission.is_limited
                     if admission.waiting:
-                        if result is not None and result.batches is not None:
-                            admission.slots.add(session)  # most of the work is still to come
-                        admission.admit_next()
+                        admission.pass_slot(session, is_streaming=result is not None and result.batches is not None)
                 if locks.of_transaction and session.transaction is None:
                     locks.keep_first(0)
             if session.open_ids:

@@ -62,8 +62,8 @@ class TransactionSlots:
     async def wait(self, session: "SessionState", text: str) -> None:
         """Wait until a statement that has found no free slot may run."""
 
-    def admit_next(self) -> None:
-        """Give the free slots to waiting transactions."""
+    def pass_slot(self, session: "SessionState", *, is_streaming: bool) -> None:
+        """Give the slot that a session has freed to a waiting transaction."""
 
 
 class SessionState:
