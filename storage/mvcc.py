@@ -280,29 +280,32 @@ def put_intents(batch: WriteBatch, intents: Mapping[bytes, Intent]) -> None:
 def resolve_intents(
     reader: Reader,
     batch: WriteBatch,
-    keys: Sequence[bytes],
-    attempt_id: bytes,
-    commit_ts: Timestamp | None,
+    outcomes: Iterable[tuple[bytes, Sequence[bytes], Timestamp | None]],
     known: Mapping[bytes, Intent | None] = MappingProxyType({}),
-) -> tuple[list[bytes], dict[bytes, Intent]]:
-    """Resolve an attempt's intents: replace them by versions at `commit_ts`, or remove them if that is None (aborted).
+) -> tuple[dict[bytes, Timestamp | None], dict[bytes, Intent]]:
+    """Replace intents by versions, or remove them.  outcomes: an attempt, its keys, and its commit timestamp; None if it was aborted.
 
-    An intent above `commit_ts` is not part of the commit, and is removed.  So is one that was rolled back.  known: intents that need
-    not be read, or that the batch itself writes or removes.  Returns the keys that had an intent, and the intents that left no version.
+    An intent above that timestamp is not part of the commit, and is removed.  So is one that was rolled back.  known: intents that need
+    not be read, or that the batch itself writes or removes.
+    Returns the keys that had an intent, each with its first outcome, and the intents that left no version.
     """
-    values: dict[bytes, bytes | None] = {}
+    resolved: dict[bytes, Timestamp | None] = {}
+    versions: dict[bytes, bytes] = {}
     discarded: dict[bytes, Intent] = {}
-    for key in keys:
-        intent = known[key] if key in known else get_intent(reader, key)
-        if intent is not None and intent.attempt_id == attempt_id:
-            if commit_ts is None or intent.ts > commit_ts or intent.is_rolled_back:
-                discarded[key] = intent
-            else:
-                values[key] = intent.value
-    if resolved := [*values, *discarded]:
+    for attempt_id, keys, commit_ts in outcomes:
+        assert commit_ts is None or 0 <= commit_ts < MAX_TIMESTAMP, commit_ts
+        suffix = b"" if commit_ts is None else (MAX_TIMESTAMP - commit_ts).to_bytes(8, "big")
+        for key in keys:
+            intent = known[key] if key in known else get_intent(reader, key)
+            if intent is not None and intent.attempt_id == attempt_id and key not in resolved:
+                resolved[key] = commit_ts
+                if commit_ts is None or intent.ts > commit_ts or intent.is_rolled_back:
+                    discarded[key] = intent
+                else:
+                    versions[key + suffix] = TOMBSTONE if intent.value is None else VALUE + intent.value
+    if resolved:
         batch.delete_many(DELTA, [key + INTENT_SUFFIX for key in resolved])
-    if values and commit_ts is not None:
-        put_many(batch, list(values), commit_ts, list(values.values()))
+        batch.put_many(DELTA, list(versions), list(versions.values()))
     return resolved, discarded
 
 

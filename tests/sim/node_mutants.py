@@ -317,10 +317,10 @@ def late_intents_become_versions(patch: pytest.MonkeyPatch) -> None:
     """An intent above the commit timestamp becomes a second version at its own timestamp (rule 21)."""
     resolve = mvcc.resolve_intents
 
-    def all_of_them(reader: Any, batch: Any, keys: Any, attempt_id: bytes, commit_ts: Timestamp | None, known: Any) -> Any:
-        resolved, discarded = resolve(reader, batch, keys, attempt_id, commit_ts, known)
+    def all_of_them(reader: Any, batch: Any, outcomes: Any, known: Any) -> Any:
+        resolved, discarded = resolve(reader, batch, outcomes, known)
         for key, intent in discarded.items():
-            if commit_ts is not None and intent.ts > commit_ts:
+            if (commit_ts := resolved[key]) is not None and intent.ts > commit_ts:
                 mvcc.put(batch, key, intent.ts, intent.value)
         return resolved, discarded
 

@@ -367,10 +367,10 @@ class Hooks:
             return wrapped
 
         def resolve_stored(original: Any) -> Any:
-            def wrapped(reader: Any, batch: Any, keys: Any, attempt: Any, commit_ts: Any, known: Any) -> Any:
-                resolved, discarded = original(reader, batch, keys, attempt, commit_ts, known)
-                for intent in discarded.values():
-                    self._count("intent of nothing resolved", intent.is_rolled_back and commit_ts is not None)
+            def wrapped(reader: Any, batch: Any, outcomes: Any, known: Any) -> Any:
+                resolved, discarded = original(reader, batch, outcomes, known)
+                for key, intent in discarded.items():
+                    self._count("intent of nothing resolved", intent.is_rolled_back and resolved[key] is not None)
                 return resolved, discarded
 
             return wrapped
@@ -472,10 +472,11 @@ class Hooks:
             return wrapped
 
         def resolve_intents(original: Any) -> Any:
-            def wrapped(machine: Any, batch: Any, attempt: Any, keys: Any, commit_ts: Any) -> Any:
-                size = original(machine, batch, attempt, keys, commit_ts)
-                self._count("intent of a late copy dropped", commit_ts is not None and size < 0)
-                if commit_ts is not None:
+            def wrapped(machine: Any, batch: Any, items: Any) -> Any:
+                size = original(machine, batch, items)
+                committed = [item.attempt for item in items if item.commit_ts is not None]
+                self._count("intent of a late copy dropped", len(committed) == len(items) and size < 0)
+                for attempt in committed:
                     self.on_resolved(attempt)
                 return size
 

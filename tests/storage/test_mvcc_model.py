@@ -190,7 +190,7 @@ def test_intents_of_a_committed_attempt_read_as_if_resolved(
 
     before = found({OTHER: commit_ts})
     batch = engine.new_batch()
-    mvcc.resolve_intents(engine, batch, list(theirs), OTHER, commit_ts)
+    mvcc.resolve_intents(engine, batch, [(OTHER, list(theirs), commit_ts)])
     engine.write(batch)
     assert before == found({})
 
@@ -296,7 +296,7 @@ def test_resolving_an_intent_agrees_with_the_model(
     fill(engine, versions, intents)
     batch = engine.new_batch()
     is_own = key in intents and intents[key][0] == OWN
-    assert mvcc.resolve_intents(engine, batch, [key], OWN, commit_ts)[0] == [key] * is_own
+    assert mvcc.resolve_intents(engine, batch, [(OWN, [key], commit_ts)])[0] == ({key: commit_ts} if is_own else {})
     engine.write(batch)
     if is_own:
         _, at, value = intents[key]
@@ -345,7 +345,7 @@ def mvcc_get_under(engine: Engine, key: bytes, ts: Timestamp) -> Version | None:
     if own is None:
         return mvcc.get(engine, key, View(ts))
     batch = engine.new_batch()
-    mvcc.resolve_intents(engine, batch, [key], own.attempt_id, None)
+    mvcc.resolve_intents(engine, batch, [(own.attempt_id, [key], None)])
     engine.write(batch)
     version = mvcc.get(engine, key, View(ts))
     batch = engine.new_batch()
@@ -384,7 +384,7 @@ def test_reads_ignore_an_own_intent_that_writes_nothing(
     found = list(mvcc.scan(engine, Span(b"", KEY_MAX), View(ts, OWN), reverse=reverse))
     assert [pair for chunk in found for pair in zip(*chunk)] == [pair for chunk in rows for pair in zip(*chunk)]
     batch = engine.new_batch()
-    assert list(mvcc.resolve_intents(engine, batch, list(keys), OWN, Timestamp(ts + 1))[1]) == list(keys)
+    assert list(mvcc.resolve_intents(engine, batch, [(OWN, list(keys), Timestamp(ts + 1))])[1]) == list(keys)
     engine.write(batch)
     assert mvcc.get_many(engine, KEYS, View(ts)) == plain
 

@@ -73,7 +73,7 @@ def put_intent(engine: Engine, arguments: Arguments) -> list[str]:
 def resolve(engine: Engine, arguments: Arguments) -> list[str]:
     batch = engine.new_batch()
     commit_ts = timestamp(arguments, "commit") if "commit" in arguments else None
-    found, _ = mvcc.resolve_intents(engine, batch, [key(arguments)], arguments["attempt"].encode(), commit_ts)
+    found, _ = mvcc.resolve_intents(engine, batch, [(arguments["attempt"].encode(), [key(arguments)], commit_ts)])
     engine.write(batch)
     return ["resolved" if found else "no intent of this attempt"]
 

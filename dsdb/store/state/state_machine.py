@@ -26,6 +26,7 @@ from dsdb.kv.intent_requests import (
     PrewriteReply,
     RecordReply,
     RemoveRecordsReply,
+    ResolveItem,
     ResolveReply,
     TxnMeta,
     TxnStatus,
@@ -475,7 +476,7 @@ class StateMachine:
                 return self._apply_end(batch, command)
             case ResolveCommand():
                 size = self._resolve_blocks(batch, command)
-                return ResolveReply(), size + sum([self._resolve(batch, item.attempt, item.keys, item.commit_ts) for item in command.items])
+                return ResolveReply(), size + self._resolve(batch, command.items)
             case BeginTxnCommand():
                 return self._apply_begin(batch, command), 0
             case LayBlockCommand():
@@ -508,12 +509,11 @@ class StateMachine:
                 self._put_record(batch, item.attempt, msgspec.structs.replace(record, status=TxnStatus.COMMITTED))
                 items.append(item)
         start, end = self.state.descriptor.start_key, self.state.descriptor.end_key
-        for item in items:
-            keys = item.keys
-            if keys and not (start <= min(keys) and max(keys) < end):
-                keys = tuple([key for key in keys if start <= key < end])
-            if grown := self._resolve(batch, item.attempt, keys, item.commit_ts):
-                self._shrink(-grown)
+        for at, item in enumerate(items):
+            if item.keys and not (start <= min(item.keys) and max(item.keys) < end):
+                items[at] = msgspec.structs.replace(item, keys=tuple([key for key in item.keys if start <= key < end]))
+        if grown := self._resolve(batch, items):
+            self._shrink(-grown)
         if cleanup.removed:
             self._remove_records(batch, cleanup.removed)
 
@@ -581,7 +581,7 @@ class StateMachine:
         status = TxnStatus.ABORTED if commit_ts is None else TxnStatus.COMMITTED
         ended = msgspec.structs.replace(record, status=status, ts=record.ts if commit_ts is None else commit_ts)
         self._put_record(batch, attempt, ended)
-        return ended.reply(), self._resolve(batch, attempt, command.resolve, commit_ts)
+        return ended.reply(), self._resolve(batch, [ResolveItem(attempt, command.resolve, commit_ts)])
 
     def _resolve_blocks(self, batch: WriteBatch, command: ResolveCommand) -> int:
         """Resolve the block intents that a command names.  Returns by how many bytes the range has grown."""
@@ -600,22 +600,26 @@ class StateMachine:
                     self.voided_spans.append((block.span, item.commit_ts))
         return size
 
-    def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: Sequence[bytes], commit_ts: Timestamp | None) -> int:
+    def _resolve(self, batch: WriteBatch, items: Sequence[ResolveItem]) -> int:
         """Resolve intents.  Returns by how many bytes the range has grown, which is negative for writes that are rolled back."""
+        keys: list[bytes] = []
+        for item in items:
+            keys += item.keys
+        if not keys:
+            return 0
         known: Mapping[bytes, mvcc.Intent | None] = self.intents.kept
         if not known.keys() >= set(keys):
             unwritten = self._unwritten
             known = {key: unwritten[key] if key in unwritten else known[key] for key in keys if key in known or key in unwritten}
-        resolved, discarded = mvcc.resolve_intents(self._engine, batch, keys, attempt, commit_ts, known)
+        resolved, discarded = mvcc.resolve_intents(self._engine, batch, map(msgspec.structs.astuple, items), known)
         self._unwritten |= dict.fromkeys(resolved)
         self.intents.drop(*resolved)
         self.writes += len(keys)
         if not discarded:
             return 0
-        if commit_ts is not None:
-            self.voided += [(key, commit_ts) for key, intent in discarded.items() if intent.is_rolled_back]
+        self.voided += [(key, ts) for key, intent in discarded.items() if intent.is_rolled_back and (ts := resolved[key]) is not None]
         size = _version_bytes(list(discarded), [intent.value for intent in discarded.values()])
-        batch.note_freed(Family.DELTA, min(keys), max(keys) + b"\xff", size)
+        batch.note_freed(Family.DELTA, min(discarded), max(discarded) + b"\xff", size)
         return -size
 
     def _put_record(self, batch: WriteBatch, attempt: AttemptId, record: TxnRecord) -> TxnRecord:

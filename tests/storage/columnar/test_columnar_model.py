@@ -191,7 +191,7 @@ class History:
                     self.clock += 1
                     attempt = self.intents.pop(key).attempt_id
                     ts = Timestamp(self.clock) if is_commit else None
-                    self.both(lambda engine, batch: mvcc.resolve_intents(engine, batch, [key], attempt, ts))
+                    self.both(lambda engine, batch: mvcc.resolve_intents(engine, batch, [(attempt, [key], ts)]))
             case "fold", back, blocks_max, rows_max, versions_max:
                 self._fold(back, blocks_max, rows_max, versions_max)
             case "fold all", rows_max, versions_max:

@@ -109,7 +109,7 @@ class Table:
         if self.intents:
             key, intent = self.intents.popitem()
             ts = self.tick() if commits else None
-            self.write(lambda engine, batch: mvcc.resolve_intents(engine, batch, [key], intent.attempt_id, ts))
+            self.write(lambda engine, batch: mvcc.resolve_intents(engine, batch, [(intent.attempt_id, [key], ts)]))
 
     def fold(self, back: int = 0, rows_max: int = 1024) -> None:
         limit = min([self.clock - back, *(intent.ts - 1 for intent in self.intents.values())])

@@ -1,11 +1,14 @@
 """Commands of commits over several ranges change a replica's state correctly in any order."""
 
+import itertools
+
 import pytest
 
 from dsdb.kv.errors import RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import PrewriteReply, RecordReply, RemoveRecordsReply, ResolveItem, ResolveReply, TxnMeta, TxnStatus
 from dsdb.storage import mvcc
+from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.replica.volatile_txn_state import VolatileTxnState
@@ -94,6 +97,24 @@ def test_an_end_resolves_only_what_ends_as_asked() -> None:
     assert mvcc.get_intent(bench.engine, L) is None
     assert bench.value(L) is None
     assert bench.machine.applied.size_bytes < size
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_resolving_several_attempts_in_one_command_equals_one_command_for_each(restarts: bool) -> None:
+    outcomes = [ResolveItem(attempt, (K, L), ts) for attempt in (ONE, TWO) for ts in (None, Timestamp(60), Timestamp(70))]
+
+    def state_after(*commands: tuple[ResolveItem, ...]) -> object:
+        bench = Bench()
+        bench.apply(prewrite(60, K))
+        bench.apply(prewrite(70, L, attempt=TWO))
+        if restarts:
+            bench.reload()
+        for items in commands:
+            bench.apply(ResolveCommand(1, TERM, items))
+        return list(bench.engine.scan(Family.DELTA, b"", b"\xff")), bench.machine.applied.size_bytes, bench.machine.intents.count
+
+    for first, second in itertools.product(outcomes, repeat=2):
+        assert state_after((first, second)) == state_after((first,), (second,))
 
 
 def test_commands_of_another_term_or_range_do_nothing() -> None:
