@@ -25,6 +25,8 @@ LAG_SAMPLES = 7
 """Lag counts in fewer samples.  Otherwise that of peers which were busy until this store held them up would hide it for long."""
 LIMITS = Delays(pause_s=0.1, lag_s=0.0015, sync_s=0.1)
 """A store with shorter delays is healthy."""
+TIMER_ROUNDING_S = 0.0005
+"""Timers are so late on average, because the kernel takes whole milliseconds."""
 TIMER_SLACK = 0.02
 """A timer may be late by this part of its time: a millisecond, and five at an idle node, whose periodic tasks all run together."""
 TIMES_WORSE = 4
@@ -33,8 +35,9 @@ NEGLIGIBLE_PART = 0.04
 """Timers are some 10 ms late on a crowded machine, which must not hide pauses of 300 ms."""
 WORK_STRETCH = 4
 """On a busy machine, work may take so many times its processor time."""
-STARVED_SHARE = 1 / 6
-"""A process whose timers are late although it uses less of a processor than this does not get more."""
+STARVED_SHARE = 1 / 4
+"""A process whose timers are late although it uses less of a processor than this does not get more.
+One that runs for an eighth of the time uses about a fifth, with its disk thread."""
 REPORT_AGE_MAX_S = 3.0
 HOLD_MIN_S, HOLD_MAX_S, HOLD_GROWTH = 20.0, 1800.0, 4
 """How long a store stays slow after its delays.  The time grows if it is slow again within HOLD_MAX_S."""
@@ -89,7 +92,7 @@ class Slowness:
         self._has_synced.append(sync_s is not None)
         lags = sorted(self._lags)
         # Bursts of work delay some ticks, but a throttle delays most.  Peers compare with the mean, which shows a crowded machine sooner.
-        mean_s = sum(lags[:-1]) / max(len(lags) - 1, 1)
+        mean_s = max(sum(lags[:-1]) / max(len(lags) - 1, 1) - TIMER_ROUNDING_S, 0.0)
         lag_s = max(lags[(len(lags) - 1) // 2] - TIMER_SLACK * SAMPLE_S / len(lags), 0.0)
         self._gross.append(gross := Delays(self._pause_s, mean_s, max(sync_s or 0.0, self._inline_sync_s)))
         is_starved = self._used_s - self._began_used_s < STARVED_SHARE * (now - self._began_at)

@@ -74,6 +74,10 @@ def test_peers_that_were_busy_before_do_not_delay_the_verdict() -> None:
     assert stores.run(6, SLICED)[-1]
 
 
+def test_short_slices_show_although_two_threads_run_in_them() -> None:
+    assert Stores().run(5, Second(0.004, 0.2))[-1]
+
+
 def test_bursts_of_work_are_no_lag() -> None:
     store = Slowness()
     for second in range(5):
