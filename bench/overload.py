@@ -30,7 +30,7 @@ from bench.sides.postgres import PostgresSide
 from bench.table import keep
 
 CONNECTIONS, FEW_CONNECTIONS, ROWS = 900, 24, 50_000
-TIMEOUT_S, SECONDS, CAPACITY_S, RECOVERY_S, CALM_S = 2.0, 30, 8.0, 5.0, 2.0
+TIMEOUT_S, SECONDS, CAPACITY_S, RECOVERY_S, CALM_S = 2.0, 30, 6.0, 5.0, 2.0
 GOALS = {3: 0.7, 10: 0.5}
 """Offered load → commits in time, both in capacities."""
 RECOVERED = 0.99

@@ -52,7 +52,7 @@ STALLED_S, STALLED_LAGS = 0.1, 10
 COUNTED_S = 2.0
 """A transaction counts for so long at most, or for the clients' patience in an overload."""
 CONVOY_S = 30.0
-"""Waits for locks are a convoy, and not a blockage, if all would end within this time at the present rate."""
+"""Waits for locks and ranges are a convoy, and not a blockage, if all would end within this time at the present rate."""
 
 # The queue in an overload.
 AGE_PART, STALE_PART, REFUSAL_PART = 0.2, 0.6, 0.7
@@ -100,14 +100,14 @@ class OverloadedError(SqlError):
 
 
 class Usage(enum.Enum):
-    """What an admitted transaction does, unless it is idle, sleeps, or waits for a failed range."""
+    """What an admitted transaction does, unless it is idle, sleeps, or waits for its client."""
 
     SHORT = enum.auto()
     """It runs short statements, and always has a slot."""
     LONG = enum.auto()
     """It runs a long one, and has a slot only in an overload."""
-    LOCK = enum.auto()
-    """It waits for a lock, and has a slot only in an overload with a convoy, which further transactions would only lengthen."""
+    WAIT = enum.auto()
+    """It waits for a lock or a range, and has a slot only in an overload with a convoy, which further transactions would lengthen."""
 
 
 class Tenant(NamedTuple):
@@ -196,10 +196,10 @@ class Admission(TransactionSlots):
         self._overload = Overload()
         self._contenders: set[SessionState] = set()
         """Those that would have slots in an overload, whatever their age, …"""
-        self._locked: set[SessionState] = set()
-        """… and those that wait for locks, both as of the last sweep."""
-        self._grants = 0.0
-        """Waits for locks that have succeeded in about the last second."""
+        self._blocked: set[SessionState] = set()
+        """… and those that wait for locks or ranges, both as of the last sweep."""
+        self._unblocked = 0.0
+        """Such waits that have succeeded in about the last second."""
         self.swept_at = -math.inf
         self._lag_s = 0.0
         self.is_busy = False
@@ -313,7 +313,7 @@ class Admission(TransactionSlots):
 
     def remove(self, session: SessionState) -> None:
         """Forget the last transaction of a session."""
-        for sessions in (self.slots, self._administrators, self._contenders, self._locked):
+        for sessions in (self.slots, self._administrators, self._contenders, self._blocked):
             sessions.discard(session)
         self.admit_next()
 
@@ -374,12 +374,12 @@ class Admission(TransactionSlots):
         """Count the slots anew, adapt their number, and admit or refuse.  usages: with the time since the admission."""
         self._overload.review(now)
         patience_s = self._overload.patience_s
-        locked = {session for session, (usage, _) in usages.items() if usage is Usage.LOCK}
+        blocked = {session for session, (usage, _) in usages.items() if usage is Usage.WAIT}
         kept = math.exp(self.swept_at - now)
         self._rates = {tenant: rate * kept for tenant, rate in self._rates.items() if tenant in self._overload.impatient}
-        self._grants = self._grants * kept + len(self._locked - locked)
-        self._locked, self.swept_at = locked, now
-        self._contenders = set(usages) if self._grants * CONVOY_S > len(locked) else usages.keys() - locked
+        self._unblocked = self._unblocked * kept + len(self._blocked - blocked)
+        self._blocked, self.swept_at = blocked, now
+        self._contenders = set(usages) if self._unblocked * CONVOY_S > len(blocked) else usages.keys() - blocked
         ages = {
             session: age_s
             for session, (usage, age_s) in usages.items()
@@ -392,8 +392,8 @@ class Admission(TransactionSlots):
             self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), REFUSAL_S_MAX))
 
     def note_failure(self, session: SessionState) -> None:
-        """Record that a statement has failed, so that the end of its wait for a lock is no progress."""
-        self._locked.discard(session)
+        """Record that a statement has failed, so that the end of its wait is no progress."""
+        self._blocked.discard(session)
 
     def _adapt(self, lag_s: float, *, age_s: float) -> None:
         self._lag_s += LAG_WEIGHT * (min(lag_s, LAG_SAMPLE_S_MAX) - self._lag_s)

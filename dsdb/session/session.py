@@ -63,7 +63,10 @@ SWEPT_MAX = 100
 """Sessions that one sweep checks.  More take turns, or else a long queue would use the time that could shorten it."""
 SHORT_S = 0.5
 """A statement that runs for longer is not short, even if it computes little: it sleeps, streams or waits for a lock."""
-_STALLED_USAGES = {Purpose.LOCK: Usage.LOCK} | dict.fromkeys((Purpose.COMPUTING, Purpose.PLANNING, Purpose.NODE), Usage.LONG)
+_STALLED_USAGES = {
+    **dict.fromkeys((Purpose.LOCK, Purpose.REMOTE, Purpose.COMMIT), Usage.WAIT),
+    **dict.fromkeys((Purpose.COMPUTING, Purpose.PLANNING, Purpose.NODE), Usage.LONG),
+}
 _CONNECTION_FAILURE = "08006"
 _IDLE_STATES = {
     TransactionStatus.NONE: "idle",
@@ -245,7 +248,7 @@ class Session:
             if (purpose := self._timeline.sums().present) is Purpose.SLEEP or self.sender is not None:
                 return None
             if running_s > admission.stalled_s:
-                if purpose not in _STALLED_USAGES:
+                if purpose not in _STALLED_USAGES or self.is_interrupted:
                     return None
                 usage = _STALLED_USAGES[purpose]
         return usage, min(self._transaction_age_s(now), now - state.admitted_at)

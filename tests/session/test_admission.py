@@ -5,7 +5,7 @@ import math
 import weakref
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, nullcontext
 
 import pytest
 import trio
@@ -17,6 +17,7 @@ from dsdb.session.web_client import WebClient
 from dsdb.sql.errors import QueryCanceledError, SqlError
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.statements import effects
+from dsdb.timeline import Purpose, spending
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.test_statement_times import connect, values
 from tests.session.postgres_client import query
@@ -98,9 +99,10 @@ def play(body: Callable[[Scene], Awaitable[None]], *, has_lag: bool = True) -> N
     """Run a test with few slots.  has_lag: the queue of the simulated processor counts as lag."""
     processor = trio.StrictFIFOLock()
 
-    async def work(_execution: object, _channel: str, seconds: str) -> str:
-        async with processor:
-            await trio.sleep(float(seconds))
+    async def work(_execution: object, channel: str, seconds: str) -> str:
+        with spending(Purpose.REMOTE) if channel == "remote" else nullcontext():
+            async with processor:
+                await trio.sleep(float(seconds))
         return ""
 
     async def main(hosts: Hosts) -> None:
@@ -150,6 +152,7 @@ def test_patient_clients_get_no_error_and_others_pass_their_queue() -> None:
     [
         pytest.param(BLOCK, True, id="the loop lags"),
         pytest.param(BLOCK, False, id="threads are the bottleneck"),
+        pytest.param(BLOCK.replace("work", "remote"), False, id="another node's threads are"),
         pytest.param("BEGIN; SELECT n FROM t WHERE id = 1 FOR UPDATE; SELECT pg_sleep(0.05); COMMIT", False, id="a hot row"),
     ],
 )
