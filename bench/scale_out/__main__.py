@@ -63,8 +63,9 @@ def report(experiment: Experiment, lone: Result | None, against: str | None, fun
     """Measure and print an experiment, and return its first result.  Keep the figures of one with the usual options."""
     name, results = experiment.chosen_load().name, measure(experiment)
     free = {field: getattr(experiment, field) for field in ("load", "nodes", "real", "by_hand", "routed")}
-    if experiment.nodes > max(SIZES):  # the usual lengths would take too long
-        free |= {"warm_up": experiment.warm_up, "transactions": experiment.transactions}
+    free["warm_up"] = min(experiment.warm_up or USUAL.warm_up, USUAL.warm_up)  # a shorter one is named beside the figure
+    if experiment.nodes > max(SIZES):  # the usual length would take too long
+        free["transactions"] = experiment.transactions
     is_kept = experiment.load in LOADS and experiment == Experiment(**free) and not against
     for result, other in zip(results, measure(experiment, against) if against else [None] * len(results)):
         nodes = f"{experiment.nodes} {'slowed' if experiment.real else 'virtual'} node{'s' * (experiment.nodes > 1)}"
@@ -77,7 +78,8 @@ def report(experiment: Experiment, lone: Result | None, against: str | None, fun
                 click.echo(f"  rate          {result.rate / base.rate:.3f}× {unit}")
         print_functions(result, other, functions)
         if is_kept and lone is not None:
-            keep(title, f"{result.rate / lone.rate:.1f}× one node", f"{result.rate:,.0f}/s against {lone.rate:,.0f}/s")
+            after = f", after a warm-up of {experiment.warm_up} s" * (experiment.warm_up < USUAL.warm_up)
+            keep(title, f"{result.rate / lone.rate:.1f}× one node", f"{result.rate:,.0f}/s against {lone.rate:,.0f}/s{after}")
     return results[0]
 
 

@@ -29,6 +29,8 @@ from dsdb.node.node_config import NodeConfig
 
 PAUSE_S = 1.5
 """Between two bursts of a warm-up.  After a longer one, written tables would get read leases."""
+FIRST_BURSTS, FIRST_TRANSACTIONS = 5, 16
+"""The first plan rests on so many bursts.  With fewer transactions for each node in them, chance would decide the gateways' loads."""
 
 
 class Host:
@@ -90,6 +92,7 @@ class VirtualCluster:
         self._added_s = Counter[int]()
         """The processor time that is added to the reports of each store."""
         self._magnification = 0.0
+        self._bursts = 0
         self.add_nodes(experiment.first_nodes)
         add = UsageHistory.add
 
@@ -105,13 +108,14 @@ class VirtualCluster:
 
     def keep_busy(self, clients: Clients) -> bool:
         """Run a burst of about two transactions for each client, and pause.  The coordinator sees its processor time magnified."""
-        views = [host.node.parts.coordinator.view for host in self._hosts.values()]
-        if not self._experiment.steady and any(view and view.targets for view in views):
+        if not self._experiment.steady and self._is_moving():
             self.sleep(PAUSE_S)  # the coordinator measures nothing until its moves have ended
             return False
         self.set_pace("measurement")
         before = [machine.busy_s - machine.blocked_s for machine in self._machines]
-        _ = clients.run_for(PAUSE_S) if self._experiment.steady else clients.run_count(len(clients))
+        self._bursts += 1
+        count = max(len(clients), FIRST_TRANSACTIONS * len(self._machines) * (self._bursts <= FIRST_BURSTS))
+        _ = clients.run_for(PAUSE_S) if self._experiment.steady else clients.run_count(count)
         self.set_pace("set-up")
         if not self._experiment.steady:
             used = [machine.busy_s - machine.blocked_s - before_s for machine, before_s in zip(self._machines, before)]
@@ -120,10 +124,15 @@ class VirtualCluster:
             self.sleep(PAUSE_S)
         return any((balancer := host.node.parts.coordinator._balancer) and balancer._settled for host in self._hosts.values())
 
+    def _is_moving(self) -> bool:
+        return any((view := host.node.parts.coordinator.view) and (view.targets or view.is_being_cut) for host in self._hosts.values())
+
     def hold_layout(self) -> None:
         """Begin no further plan, review or move, unless the load was steady.  One could take as long as the whole measurement."""
         if not self._experiment.steady:
             patch.object(LoadBalancer, "_begin", lambda *_: None).start()
+            while self._is_moving():  # half a plan is no layout of the coordinator's
+                self.sleep(PAUSE_S)
             without_moves().start()
 
     def connect(self, url: str) -> VirtualConnection:
