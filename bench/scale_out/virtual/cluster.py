@@ -131,7 +131,10 @@ class VirtualCluster:
         """Begin no further plan, review or move, unless the load was steady.  One could take as long as the whole measurement."""
         if not self._experiment.steady:
             patch.object(LoadBalancer, "_begin", lambda *_: None).start()
+            deadline = self.now() + ORDER_S
             while self._is_moving():  # half a plan is no layout of the coordinator's
+                if self.now() > deadline:
+                    raise TimeoutError(f"the moves of a plan have not ended within {ORDER_S:.0f} s")
                 self.sleep(PAUSE_S)
             without_moves().start()
 
