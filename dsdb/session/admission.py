@@ -186,6 +186,8 @@ class Admission(TransactionSlots):
         """count_statements: returns how many have ended at this node."""
         super().__init__()
         self._count_statements = count_statements
+        self._wasted_statements = 0
+        """Those that have waited in vain, with their BEGIN and ROLLBACK."""
         self.limit = SLOTS
         self.waiting: dict[SessionState, _Waiter] = {}
         """The oldest first."""
@@ -264,7 +266,7 @@ class Admission(TransactionSlots):
         self.queued += 1
         tenant, now = _tenant_of(session), trio.current_time()
         is_retry = session.has_waited_in_vain and now - session.admitted_at < RETRY_S
-        requested_at = session.connected_at if now - session.connected_at < self._overload.patience_s else now
+        requested_at = session.connected_at if now - session.connected_at < min(self._overload.patience_s, REFUSAL_S_MAX) else now
         is_probe = not self.queued % PROBE_EVERY
         waiter = _Waiter(since=now, requested_at=requested_at, statements=self._useful_statements(), is_probe=is_probe, is_retry=is_retry)
         self.waiting[session] = self._queues.setdefault(tenant, OrderedDict())[session] = waiter
@@ -276,6 +278,8 @@ class Admission(TransactionSlots):
         finally:
             session.admitted_at, session.has_waited_in_vain = trio.current_time(), not waiter.peek()
             self.waited_s += session.admitted_at - waiter.since
+            if session.has_waited_in_vain:
+                self._wasted_statements += 1 if session.transaction is None else 3
             if session in self.waiting:
                 self._dequeue(tenant, session)
 
@@ -291,8 +295,7 @@ class Admission(TransactionSlots):
         return now + timeout_s if self.limit > SLOTS or ended * timeout_s >= len(self.waiting) * (now - waiter.since) else -math.inf
 
     def _useful_statements(self) -> int:
-        # A wait in vain ends up to three: BEGIN, the one that has waited, and ROLLBACK.
-        return self._count_statements() - 3 * (self.refused + self.abandoned)
+        return self._count_statements() - self._wasted_statements
 
     def _dequeue(self, tenant: Tenant, session: SessionState) -> _Waiter:
         del self._queues[tenant][session]
