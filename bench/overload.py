@@ -4,6 +4,7 @@
 
 Goals: 0.7 and 0.5 of the capacity commit in time, no lease is lost, and from 5 s after the load has fallen, new requests commit at their
 first attempt, but for conflicts.  Clients that never give up get no error.  The exit code is 1 if dsdb misses one.
+With `statement_timeout`, a transaction is in time if none of its statements times out, however long it takes.
 """
 
 import math
