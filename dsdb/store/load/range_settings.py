@@ -35,6 +35,8 @@ class RangeSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Requests per second."""
     load_bytes: int = LOAD_BYTES
     """Bytes read and written per second."""
+    is_load_requests_set: bool = False
+    """An administrator has set it, perhaps to the default's value."""
 
     @property
     def large_table_bytes(self) -> int:
@@ -82,6 +84,7 @@ class StoredSettings(msgspec.Struct, frozen=True, kw_only=True):
             max_bytes=settings.max_bytes if self.max_bytes is None else self.max_bytes,
             load_requests=settings.load_requests if self.load_requests is None else self.load_requests,
             load_bytes=settings.load_bytes if self.load_bytes is None else self.load_bytes,
+            is_load_requests_set=settings.is_load_requests_set or self.load_requests is not None,
         )
 
 
@@ -141,6 +144,7 @@ def _lowest(one: RangeSettings, other: RangeSettings) -> RangeSettings:
         max_bytes=_lower(one.max_bytes, other.max_bytes),
         load_requests=_lower(one.load_requests, other.load_requests),
         load_bytes=_lower(one.load_bytes, other.load_bytes),
+        is_load_requests_set=one.is_load_requests_set or other.is_load_requests_set,
     )
 
 

@@ -239,7 +239,7 @@ class LoadMonitor:
             requests, used_bytes = replica.load.recent
             settings = self._limits.of(replica.descriptor.span)
             # A cut in the middle of the requests may divide most commits, which only the coordinator's samples show.
-            is_deferred = self._is_sampling or range_id in self.cold_ranges.held
+            is_deferred = (self._is_sampling and not settings.is_load_requests_set) or range_id in self.cold_ranges.held
             if is_deferred and not settings.has_own_load_limits and used_bytes < settings.load_bytes:
                 continue
             reason = f"it serves {requests:.0f} requests and {used_bytes:.0f} bytes a second"

@@ -147,7 +147,7 @@ _TEXTS = {
         database_name    text        The table's database; NULL for the cluster.
         table_name       text        The table; NULL for the cluster.
         max_bytes        bigint      A range splits above this size; 0: never.
-        load_requests    bigint      A range splits above so many requests a second; 0: never; 1000: the coordinator decides.
+        load_requests    bigint      A range splits above so many requests a second; 0: never. If not set, the coordinator decides.
         load_bytes       bigint      A range splits above so many bytes a second; 0: never.
         replicas         bigint      The number of replicas.
         constraints      text        Where replicas must, or must not, be.

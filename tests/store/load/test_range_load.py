@@ -1,6 +1,7 @@
 """Measured sizes and loads of ranges, and the choice of ranges and keys to split."""
 
 import random
+from functools import partial
 
 import pytest
 import trio
@@ -128,6 +129,8 @@ def test_the_default_limit_of_requests_splits_nothing_while_the_coordinator_samp
         await ask(cluster, list(range(10)), seconds=30, per_s=70)
         assert store.loads.split_candidates(), "an administrator's limit holds"
         monkeypatch.setattr("dsdb.store.load.range_settings.LOAD_REQUESTS", 50)
+        assert store.loads.split_candidates(), "also if it equals the default"
+        monkeypatch.setattr(HOT, "default", RangeSettings(load_requests=50))
         assert not store.loads.split_candidates()
 
     simulate(3, body)
@@ -340,8 +343,9 @@ def test_a_table_obeys_itself_and_a_shared_range_the_strictest() -> None:
             8: StoredSettings(database_id=1, max_bytes=0, load_requests=100),
         }
     )
+    configured = partial(RangeSettings, is_load_requests_set=True)
     assert SplitLimits({}).of(WHOLE) == RangeSettings()
-    assert book.of(Span(PREFIX, key(5))) == RangeSettings(max_bytes=1 << 30, load_requests=500)
-    assert book.of(Span(table_prefix(1, 8), table_prefix(1, 9))) == RangeSettings(max_bytes=0, load_requests=100)
-    assert book.of(Span(table_prefix(1, 7), table_prefix(1, 9))) == RangeSettings(load_requests=100)
-    assert book.of(Span(table_prefix(2, 7), table_prefix(2, 8))) == RangeSettings(load_requests=500)
+    assert book.of(Span(PREFIX, key(5))) == configured(max_bytes=1 << 30, load_requests=500)
+    assert book.of(Span(table_prefix(1, 8), table_prefix(1, 9))) == configured(max_bytes=0, load_requests=100)
+    assert book.of(Span(table_prefix(1, 7), table_prefix(1, 9))) == configured(load_requests=100)
+    assert book.of(Span(table_prefix(2, 7), table_prefix(2, 8))) == configured(load_requests=500)
