@@ -13,6 +13,7 @@ Invariants:
 Sans-I/O.
 """
 
+import heapq
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -22,6 +23,10 @@ from dsdb.storage.versions import Intent
 
 UNKNOWN = -1
 """Stands for the number of intents while some may be unknown."""
+POPS_AT_DROP = 2
+"""Stale heap entries removed with each resolved intent.  It exceeds one, so that they do not pile up."""
+HEAP_SLACK = 64
+"""Stale entries that the heap may have in addition to the number of open intents."""
 KEPT_MAX, KEPT_BYTES_MAX = 2_048, 1_024
 """Intents of small commits that a range keeps whole, and the size of their values."""
 LISTED_MAX = 8_192
@@ -48,8 +53,8 @@ class OpenIntents:
         self.is_complete = is_complete
         self._at: dict[bytes, Timestamp] = {}
         """Key → timestamp of its intent."""
-        self._oldest: tuple[Timestamp, bytes] | None = None
-        """The result of `oldest`, until a change may concern it.  Intents change far more often than anybody asks."""
+        self._by_ts: list[tuple[Timestamp, bytes]] = []
+        """A heap with the entries of `_at`, and with stale ones."""
         self.kept: dict[bytes, Intent] = {}
         """Some of the intents, as the engine has them.  They are resolved within a second, and need not be read for that."""
         self.unlisted: Unlisted | None = None
@@ -71,17 +76,28 @@ class OpenIntents:
             low, high, is_ending = self.unlisted or Unlisted(ts, ts)
             self.unlisted = Unlisted(min(low, ts), high if is_ending else max(high, ts), is_ending)
             keys = [key for key in keys[:-1] if key in self._at] + [keys[-1]]
-        self._at |= dict.fromkeys(keys, ts)
-        if self._oldest is not None and (ts <= self._oldest[0] or self._oldest[1] in keys):
-            self._oldest = None
+        for key in keys:
+            self._at[key] = ts
+            heapq.heappush(self._by_ts, (ts, key))
+        if len(self._by_ts) > 2 * len(self._at) + HEAP_SLACK:
+            self._by_ts = sorted([(at, of) for of, at in self._at.items()])
 
     def drop(self, *keys: bytes) -> None:
         """Remove resolved intents."""
         for key in keys:
             self._at.pop(key, None)
             self.kept.pop(key, None)
-        if self._oldest is not None and self._oldest[1] not in self._at:
-            self._oldest = None
+        if not self._at:
+            self._by_ts.clear()
+        elif len(self._by_ts) > HEAP_SLACK:
+            # Remove a few stale entries at a time, so that a hundred thousand of them never hold up one call.
+            self._pop_stale(POPS_AT_DROP * len(keys))
+
+    def _pop_stale(self, count_max: int) -> None:
+        heap = self._by_ts
+        while count_max and heap and self._at.get(heap[0][1]) != heap[0][0]:
+            heapq.heappop(heap)
+            count_max -= 1
 
     def oldest_ts(self) -> Timestamp:
         """Return the lowest possible timestamp of an intent, or MAX_TIMESTAMP if there is none."""
@@ -103,9 +119,8 @@ class OpenIntents:
 
     def oldest(self) -> tuple[Timestamp, bytes] | None:
         """Return the timestamp and key of the oldest listed intent, or None."""
-        if self._oldest is None and self._at:
-            self._oldest = min(zip(self._at.values(), self._at))
-        return self._oldest
+        self._pop_stale(len(self._by_ts))
+        return self._by_ts[0] if self._by_ts else None
 
     def few_in(self, span: Span) -> list[bytes] | None:
         """Return the keys of all intents in a span, ascending; None unless the range is known to have few intents."""
