@@ -371,6 +371,7 @@ class Hooks:
                 resolved, discarded = original(reader, batch, outcomes, known)
                 for key, intent in discarded.items():
                     self._count("intent of nothing resolved", intent.is_rolled_back and resolved[key] is not None)
+                    self._count("intent of a late copy dropped", resolved[key] is not None and intent.ts > resolved[key])
                 return resolved, discarded
 
             return wrapped
@@ -474,10 +475,9 @@ class Hooks:
         def resolve_intents(original: Any) -> Any:
             def wrapped(machine: Any, batch: Any, items: Any) -> Any:
                 size = original(machine, batch, items)
-                committed = [item.attempt for item in items if item.commit_ts is not None]
-                self._count("intent of a late copy dropped", len(committed) == len(items) and size < 0)
-                for attempt in committed:
-                    self.on_resolved(attempt)
+                for item in items:
+                    if item.commit_ts is not None:
+                        self.on_resolved(item.attempt)
                 return size
 
             return wrapped
