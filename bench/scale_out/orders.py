@@ -16,7 +16,8 @@ CHUNK_ROWS = 500
 async def lay_out(parts: NodeParts, nodes: int, tenants: int, *bounds: Bound) -> None:
     """At the coordinator's node: place all ranges, and move none afterwards."""
     by_hand.without_moves().start()
-    await by_hand.lay_out(parts, nodes, tenants, bounds)
+    # The `by_hand` of version 0.5 takes no bounds.
+    await (by_hand.lay_out(parts, nodes, tenants, bounds) if bounds else by_hand.lay_out(parts, nodes, tenants))
 
 
 async def fill_row_cache(parts: NodeParts) -> None:
