@@ -10,7 +10,7 @@ from tests.sim.slow_cluster import Session
 RANGES = 8
 
 
-def longest_wait_s(seed: int) -> float:
+def longest_wait_s(seed: int, sync_s: float = 0.0) -> float:
     """Kill the node with all leases while each range has a writer."""
     waits = []
 
@@ -29,6 +29,8 @@ def longest_wait_s(seed: int) -> float:
             "ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone=1')", f"ALTER TABLE t SPLIT AT VALUES {cuts}"
         )
         await trio.sleep(1 + hosts.chance.random())
+        for host in others:
+            host.disk.delay_s = sync_s
         async with trio.open_nursery() as nursery:
             for key in range(1, RANGES + 1):
                 nursery.start_soon(write, others[key % 2], key, trio.current_time() + 1)
@@ -44,3 +46,9 @@ def longest_wait_s(seed: int) -> float:
 @pytest.mark.parametrize("seed", range(4))
 def test_no_write_waits_for_more_than_a_second(seed: int) -> None:
     assert 0.5 < longest_wait_s(seed) <= 1
+
+
+@pytest.mark.long
+def test_a_voter_does_not_depose_the_leader_that_it_has_just_elected() -> None:
+    """With this seed, the campaigns of voters fall due while their votes are being synced."""
+    assert 0.5 < longest_wait_s(13, sync_s=0.008) <= 1

@@ -291,10 +291,23 @@ class Ticker:
         self._note_leader(replica)
         if change.leader != NO_REPLICA:
             self._cancel_wake(replica)
+        elif change.term > replica.raft.followed_term and replica.raft.vote not in (NO_REPLICA, replica.replica_id):
+            self._put_off_campaign(replica)
         if change.role is Role.LEADER:
             self._ask_support_for(replica, context.clock.now())
         else:
             self.invalidate_peers()
+
+    def _put_off_campaign(self, replica: Replica) -> None:
+        """Give the candidate that a replica has just voted for the time to win.
+
+        Until the votes are synced, the candidate would grant a pre-vote.  The voter would then depose it, but lack its first entry, so the
+        range would have no leader until an election timeout.
+        """
+        when = self._context.clock.now() + self.campaign_delay_s + 2 * self._context.config.campaign_jitter_s
+        if replica.campaign_at < when:
+            self._cancel_wake(replica)
+            replica.campaign_at = when
 
     # ---- Time ----
 
