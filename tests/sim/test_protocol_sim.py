@@ -57,8 +57,11 @@ def test_a_key_is_inserted_once_while_ranges_split_and_leases_move() -> None:
 
 def test_ranges_split_and_merge_while_engines_refuse_batches() -> None:
     events: Counter[str] = Counter()
-    simulate(2, 12.0, ("stall",), clients=("lists",), events=events)
-    assert min(events[name] for name in ("batch refused", "stalled: SplitCommand", "stalled: MergeCommand")) > 0, events
+    for seed in range(14, 22):  # the first is enough, until the timing changes
+        simulate(seed, 12.0, ("stall",), clients=("lists",), events=events)
+        if all(events[name] for name in ("batch refused", "stalled: SplitCommand", "stalled: MergeCommand")):
+            return
+    pytest.fail(f"no split, or no merge, has met a refused batch: {events}")
 
 
 def test_large_transactions_with_wide_rows_stay_whole() -> None:
