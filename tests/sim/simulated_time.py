@@ -123,7 +123,7 @@ class _HeapIO:
             if at > deadline:
                 break
             if at - heap.now > FOREVER_S:
-                raise AssertionError(f"nothing happens any more at {heap.now:.3f} s")
+                raise heap.failure or AssertionError(f"nothing happens any more at {heap.now:.3f} s")
             heap.now = max(at, heap.now)
             heap.run_due()
             # The calls may have set an earlier deadline for a waiting task.
@@ -131,7 +131,7 @@ class _HeapIO:
         else:
             return ()
         if deadline - heap.now > FOREVER_S:
-            raise AssertionError(f"nothing happens any more at {heap.now:.3f} s")
+            raise heap.failure or AssertionError(f"nothing happens any more at {heap.now:.3f} s")
         heap.now = max(deadline, heap.now)
         return ()
 
