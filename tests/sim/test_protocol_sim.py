@@ -57,11 +57,18 @@ def test_a_key_is_inserted_once_while_ranges_split_and_leases_move() -> None:
 
 def test_ranges_split_and_merge_while_engines_refuse_batches() -> None:
     events: Counter[str] = Counter()
-    for seed in range(14, 22):  # the first is enough, until the timing changes
-        simulate(seed, 12.0, ("stall",), clients=("lists",), events=events)
+    for seed in (10, *range(29, 90)):  # two are enough, until the timing changes
+        simulate(seed, 12.0, ("stall", "merge"), clients=("lists",), events=events)
         if all(events[name] for name in ("batch refused", "stalled: SplitCommand", "stalled: MergeCommand")):
             return
     pytest.fail(f"no split, or no merge, has met a refused batch: {events}")
+
+
+@pytest.mark.long
+def test_a_quiet_leader_that_steps_down_for_its_disk_is_ticked_again() -> None:
+    events: Counter[str] = Counter()
+    simulate(10, 12.0, ("stall", "merge"), clients=("lists",), events=events)
+    assert events["batch refused"], events
 
 
 def test_large_transactions_with_wide_rows_stay_whole() -> None:

@@ -685,6 +685,7 @@ class RaftLoop:
     def step_down(self, replica: Replica) -> None:
         """Stop leading a range although nothing can be written.  Clients that wait for a command ask the next leader for its outcome."""
         self._events.on_role(replica, replica.raft.step_down())
+        self.awake.add(replica.range_id)  # it must campaign again if no successor is elected
         detail = AmbiguousResult(f"range {replica.range_id} was given up by a store whose disk refuses writes")
         for proposal in (*replica.pending.values(), *[proposal for one, proposal in self._unwritten if one is replica]):
             proposal.fail(detail)
