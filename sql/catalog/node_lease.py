@@ -32,6 +32,7 @@ from dsdb.sql.catalog.catalog import EDITIONS, Catalog, SchemaBarrier
 from dsdb.sql.catalog.catalog_rows import NewVersion, load_catalog, read_version
 from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
+from dsdb.sql.errors import DiskFullError as SqlDiskFullError
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
@@ -385,7 +386,7 @@ class NodeLease:
                 continue
             try:
                 await self.renew()
-            except (CannotConnectNowError, SerializationError, UnknownOutcomeError):
+            except (CannotConnectNowError, SerializationError, UnknownOutcomeError, SqlDiskFullError):
                 # Try again in the next round.  Statements fail at their deadline meanwhile, and report it.
                 continue
 
