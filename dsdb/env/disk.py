@@ -2,8 +2,8 @@
 
     loop ── run(engine.sync) ─▶ queue ─▶ thread ── result ─▶ loop
 
-It replaces trio's thread pool, because a switch costs 37 µs instead of 74 (measured) and calls run in order.  On systems with event files,
-a single waiting task waits on such a file.  Trio's own way back from a thread needs one more turn of the loop and three more system calls.
+It replaces trio's thread pool, because a switch costs 37 µs instead of 74 (measured) and calls run in order.  The result returns through the
+poller, if there is one.  Trio's own way back from a thread needs one more turn of the loop and three more system calls.
 
 If the disk answers within PROMPT_S on average, the switch to the thread costs more than the call.  `try_run_inline` then runs the
 call in the event loop.  Time in which a thread waits for a processor does not count, where the system tells it.
@@ -11,42 +11,25 @@ A busy loop has better uses for that time, and also syncs less often (`SyncPacin
 
 Invariants:
 - At most one call that stalls blocks the loop.  The next calls go to the thread until the disk has been fast for some time.
-- At most one task waits on the event file, and it reads the file after its call has ended.
 """
 
-import ctypes
 import math
-import os
 import queue
-import sys
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any, Protocol, TypeVar
 
 import outcome
 import trio
 
+from dsdb.env.pending import Pending
+from dsdb.env.poller import current_poller
 from dsdb.env.processor import ProcessorWaits
 
 T = TypeVar("T")
-
-_COUNTER_BYTES = 8
-"""An event file holds one counter of this size."""
-_HAS_EVENT_FILES = hasattr(os, "eventfd")
-"""Only Linux has them."""
-if _HAS_EVENT_FILES:
-    _EVENTFD_WRITE = ctypes.PyDLL(None).eventfd_write
-    _EVENTFD_WRITE.argtypes = (ctypes.c_int, ctypes.c_uint64)
-
-
-def signal_event(file: int) -> None:
-    """Write to an event file, without releasing the GIL.
-
-    `os.eventfd_write` releases it.  The event loop then takes it, and the thread must wait for it before it can wait for its next job.
-    """
-    if _EVENTFD_WRITE(file, 1) != 0:
-        os.write(file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
 
 
 class Offload(Protocol):
@@ -92,13 +75,13 @@ PROMPT_CALLS_MIN = 32
 class _Job:
     """A call for the thread."""
 
-    __slots__ = ("call", "result", "waiter")
+    __slots__ = ("call", "on_end", "result")
 
     def __init__(self, call: Callable[[], Any]) -> None:
         self.call = call
         self.result: outcome.Outcome[Any] | None = None
-        self.waiter: tuple[trio.lowlevel.TrioToken, trio.lowlevel.Task] | None = None
-        """The task to wake through its event loop; None if the task waits on the event file."""
+        self.on_end: Callable[[], None]
+        """Wakes the waiting task; called in the thread."""
 
 
 class DiskThread:
@@ -115,10 +98,6 @@ class DiskThread:
         self._waits = ProcessorWaits()
         self._loop_thread = 0
         """The thread that wants to run calls itself, if there is one."""
-        self._event_file = -1
-        if sys.platform == "linux" and _HAS_EVENT_FILES:
-            self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        self._is_event_file_free = self._event_file >= 0
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
@@ -135,17 +114,12 @@ class DiskThread:
         return result
 
     async def _run(self, job: _Job) -> None:
-        if self._is_event_file_free:
-            self._is_event_file_free = False
-            self._queue.put(job)
-            try:
-                await self._wait_event_file()
-            finally:
-                self._is_event_file_free = True
-        else:
-            job.waiter = trio.lowlevel.current_trio_token(), trio.lowlevel.current_task()
-            self._queue.put(job)
-            await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
+        poller = current_poller()
+        call_soon = trio.lowlevel.current_trio_token().run_sync_soon if poller is None else poller.thread_entry()
+        ended: Pending[None] = Pending()
+        job.on_end = partial(call_soon, partial(ended.settle, None))
+        self._queue.put(job)
+        await ended.wait_settled(is_shielded=True)
 
     def try_run_inline(self, call: Callable[[], object]) -> bool:
         """Run the call in the event loop if the last ones were fast and the thread is idle.
@@ -172,35 +146,17 @@ class DiskThread:
             self._average_s += AVERAGE_SHARE * (min(took_s, STALL_S) - self._average_s)
             self._prompt_calls = self._prompt_calls + 1 if took_s <= STALL_S else 0
 
-    async def _wait_event_file(self) -> None:
-        try:
-            await trio.lowlevel.wait_readable(self._event_file)
-        except trio.Cancelled:
-            # The call continues, and the cancellation takes effect at the next checkpoint.
-            with trio.CancelScope(shield=True):
-                await trio.lowlevel.wait_readable(self._event_file)
-        os.read(self._event_file, _COUNTER_BYTES)
-
     def close(self) -> None:
         """Stop the thread after its queued calls."""
         self._queue.put(None)
         self._thread.join()
         self._waits.close()
-        if self._event_file >= 0:
-            os.close(self._event_file)
-            self._event_file, self._is_event_file_free = -1, False
 
     def _work(self) -> None:
         while (job := self._queue.get()) is not None:
             job.result = outcome.capture(self._time, job.call)
-            if job.waiter is None:
-                signal_event(self._event_file)
-                continue
-            token, task = job.waiter
-            try:
-                token.run_sync_soon(trio.lowlevel.reschedule, task)
-            except trio.RunFinishedError:
-                return
+            with suppress(trio.RunFinishedError, OSError):  # the event loop has ended
+                job.on_end()
 
 
 WAIT_PER_SOCKET_S, WAIT_MIN_S, WAIT_MAX_S = 0.0006, 0.0025, 0.01

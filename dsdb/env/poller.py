@@ -19,6 +19,7 @@ Invariants:
 """
 
 import contextlib
+import ctypes
 import errno
 import heapq
 import itertools
@@ -39,7 +40,6 @@ import outcome
 import trio
 from trio.lowlevel import current_task, reschedule
 
-from dsdb.env.disk import signal_event
 from dsdb.env.pending import WAKING, Pending, wait_message
 from dsdb.env.thread_gate import ThreadGate
 from dsdb.scheduler import CURRENT, Scheduler
@@ -49,6 +49,12 @@ log = logging.getLogger("dsdb.env")
 # The flags of epoll, which `select` has on Linux only.
 _IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000, 1 << 31
 _ENDED = _ERROR | _HUNG_UP | _PEER_CLOSED
+_COUNTER_BYTES = 8
+"""An event file holds one counter of this size."""
+if hasattr(os, "eventfd"):
+    _EVENTFD_WRITE = ctypes.PyDLL(None).eventfd_write
+    _EVENTFD_WRITE.argtypes = (ctypes.c_int, ctypes.c_uint64)
+
 _READING = _IN | _PEER_CLOSED | _EDGES
 
 RECEIVE_BYTES = 64 * 1024
@@ -110,6 +116,15 @@ def install_poller() -> "Poller | None":
 def current_poller() -> "Poller | None":
     """Return the poller of the current event loop, if it has one."""
     return _CURRENT.poller
+
+
+def _signal_event(file: int) -> None:
+    """Write to an event file, without releasing the GIL.
+
+    `os.eventfd_write` releases it.  The event loop then takes it, and the thread must wait for it before it can wait for its next job.
+    """
+    if _EVENTFD_WRITE(file, 1) != 0:
+        os.write(file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
 
 
 def stream_error(error: OSError) -> Exception:
@@ -223,7 +238,7 @@ class Poller:
 
     def _call_from_thread(self, call: Callable[[], None]) -> None:
         self._from_threads.append(call)
-        signal_event(self._event_file)
+        _signal_event(self._event_file)
 
     def send_now(self) -> None:
         """Send all buffered bytes.  Call it before anything that blocks the loop."""

@@ -7,6 +7,7 @@ import trio
 
 from dsdb.env import DiskThread
 from dsdb.env.disk import PROMPT_CALLS_MIN, PROMPT_S, STALL_S
+from dsdb.env.poller import install_poller
 
 
 class Clock:
@@ -35,8 +36,11 @@ def disk():
     thread.close()
 
 
-def test_returns_results_and_raises_errors(disk: DiskThread) -> None:
+@pytest.mark.parametrize("has_poller", [False, True])
+def test_returns_results_and_raises_errors(disk: DiskThread, has_poller: bool) -> None:
     async def main() -> None:
+        if has_poller:
+            install_poller()
         for number in range(100):
             assert await disk.run(lambda number=number: number) == number
         with pytest.raises(ZeroDivisionError):
@@ -65,8 +69,8 @@ def test_calls_of_several_tasks_run_in_their_order(disk: DiskThread) -> None:
     assert sorted(answers) == seen
 
 
-@pytest.mark.parametrize("beside_another", [False, True])
-def test_cancelling_waits_for_the_call(disk: DiskThread, beside_another: bool) -> None:
+@pytest.mark.parametrize(("beside_another", "has_poller"), [(False, False), (True, False), (True, True)])
+def test_cancelling_waits_for_the_call(disk: DiskThread, beside_another: bool, has_poller: bool) -> None:
     begun, may_end, ended = threading.Event(), threading.Event(), threading.Event()
 
     def call() -> str:
@@ -81,6 +85,8 @@ def test_cancelling_waits_for_the_call(disk: DiskThread, beside_another: bool) -
         results.append(await disk.run(lambda: "first"))
 
     async def main() -> None:
+        if has_poller:
+            install_poller()
         async with trio.open_nursery() as nursery:
             if beside_another:
                 nursery.start_soon(first)
