@@ -16,12 +16,13 @@ from bench.scale_out.counts import describe, kinds_of
 from bench.scale_out.experiment import BYTECODES, SYSTEM_CALLS, Experiment, Result
 from bench.scale_out.load import COMMITTED
 from bench.scale_out.loads import LOADS
-from bench.scale_out.worker import measure
+from bench.scale_out.worker import measure, measure_both
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 
 SIZES, REGION_NODES, PACKAGES_SHOWN = (1, 3, 6), 6, 10
 GENERATED, BY_HAND_LEAST, UNSPLIT_LEAST = [str(seed) for seed in range(11, 21)], 0.9, 0.95
+VERSION_0_5 = "bc673a44"
 USUAL = Experiment(load="", nodes=0)
 
 
@@ -61,13 +62,14 @@ def print_functions(result: Result, other: Result | None, count: int) -> None:
 
 def report(experiment: Experiment, lone: Result | None, against: str | None, functions: int) -> Result:
     """Measure and print an experiment, and return its first result.  Keep the figures of one with the usual options."""
-    name, results = experiment.chosen_load().name, measure(experiment)
+    name = experiment.chosen_load().name
+    results, others = measure_both(experiment, against) if against else (measure(experiment), [])
     free = {field: getattr(experiment, field) for field in ("load", "nodes", "real", "by_hand", "routed")}
     free["warm_up"] = min(experiment.warm_up or USUAL.warm_up, USUAL.warm_up)  # a shorter one is named beside the figure
     if experiment.nodes > max(SIZES):  # the usual length would take too long
         free["transactions"] = experiment.transactions
-    is_kept = experiment.load in LOADS and experiment == Experiment(**free) and not against
-    for result, other in zip(results, measure(experiment, against) if against else [None] * len(results)):
+    is_kept = experiment.load in LOADS and experiment == Experiment(**free)
+    for result, other in zip(results, others or [None] * len(results)):
         nodes = f"{experiment.nodes} {'slowed' if experiment.real else 'virtual'} node{'s' * (experiment.nodes > 1)}"
         title = ", ".join(filter(None, (nodes, name, "laid out by hand" * experiment.by_hand, result.variant)))
         if other is not None:
@@ -77,7 +79,10 @@ def report(experiment: Experiment, lone: Result | None, against: str | None, fun
             if base is not None and base is not result:
                 click.echo(f"  rate          {result.rate / base.rate:.3f}× {unit}")
         print_functions(result, other, functions)
-        if is_kept and lone is not None:
+        if is_kept and other is not None and experiment.real and against == VERSION_0_5:
+            compared = f"{result.rate:,.0f}/s against {other.rate:,.0f}/s"
+            keep(f"{title}, beside version 0.5", f"{result.rate / other.rate:.2f}× its rate", compared)
+        if is_kept and lone is not None and not against:
             after = f", after a warm-up of {experiment.warm_up} s" * (experiment.warm_up < USUAL.warm_up)
             keep(title, f"{result.rate / lone.rate:.1f}× one node", f"{result.rate:,.0f}/s against {lone.rate:,.0f}/s{after}")
     return results[0]
@@ -116,7 +121,7 @@ def _loads(_: object, __: object, names: tuple[str, ...]) -> list[str]:
 @click.option("--by-hand", is_flag=True, help="Give each node an equal share of the tenants or tables, without a warm-up.")
 @click.option("--warm-up", type=click.IntRange(min=0), default=USUAL.warm_up, help="The coordinator's seconds to spread the load, at most.")
 @click.option("--steady", is_flag=True, help="Warm virtual nodes up under the full load, not bursts.  It takes up to 50 times as long.")
-@click.option("--slowdown", type=click.IntRange(min=1), default=USUAL.slowdown, help="Of real nodes.")
+@click.option("--slowdown", type=click.IntRange(min=1), default=USUAL.slowdown, help="Of real nodes; --against doubles it.")
 @click.option("--transactions", type=click.IntRange(min=1), help="To measure; by default about 4,000, and 800 for TPC-C.")
 @click.option("--clients", type=click.IntRange(min=1), help="At each gateway; by default 16, and 4 for TPC-C.")
 @click.option("--gateway", "gateways", type=click.IntRange(min=1), multiple=True, help="* A node that has clients; by default all.")

@@ -12,6 +12,8 @@ from bench.scale_out.loads import LOADS
 BYTECODES, SYSTEM_CALLS = "bytecodes", "system calls"
 """Further counts of virtual processors, named like those of `counts`."""
 ROUTED, UNSPLIT = "routed clients", "no splits"
+ENDED = "ended"
+"""The file in `Experiment.meeting` which says that one cluster has ended."""
 
 
 class Experiment(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,6 +39,8 @@ class Experiment(msgspec.Struct, frozen=True, kw_only=True):
     disk_ms: float = 0.3
     seed: int = 1
     show: bool = False
+    meeting: str = ""
+    """A directory by which two clusters begin and end their measurements together."""
 
     @property
     def first_nodes(self) -> int:

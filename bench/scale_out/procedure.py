@@ -5,15 +5,17 @@
 A measurement begins and ends while all clients run.  So it includes the clean-ups and the periodic work of its time.
 """
 
+import os
 import random
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from pathlib import Path
 from typing import Literal, Protocol
 
 from bench.scale_out.by_hand import NO_SPLITS
 from bench.scale_out.clients import Clients, Transport, check, query
-from bench.scale_out.experiment import ROUTED, UNSPLIT, Experiment, Reading, Result
+from bench.scale_out.experiment import ENDED, ROUTED, UNSPLIT, Experiment, Reading, Result
 from bench.scale_out.load import COMMITTED, POSTGRES_MODE, Load, Rows, Transaction
 
 REPLICATED_S, SETTLED_S, CHANGE_S = 60, 60, 30
@@ -80,6 +82,7 @@ class Procedure:
         self._experiment, self._cluster, self._load = experiment, cluster, experiment.chosen_load()
         self._seeds = random.Random(experiment.seed)
         """Each set of clients must draw other new keys."""
+        self._meetings = 0
 
     @property
     def _gateways(self) -> list[str]:
@@ -170,6 +173,14 @@ class Procedure:
             self._cluster.sleep(BURST_PAUSE_S)
             clients.run_count(self._load.warm_up * len(self._gateways) // BURSTS)
 
+    def _meet(self, clients: Clients) -> None:
+        """Keep the load up until the other cluster, if there is one, has come as far or has ended."""
+        if self._experiment.meeting:
+            self._meetings += 1
+            (place := Path(self._experiment.meeting, str(self._meetings))).mkdir(exist_ok=True)
+            (place / str(os.getpid())).touch()
+            clients.serve_until(lambda: len(list(place.iterdir())) > 1 or place.with_name(ENDED).exists())
+
     def _measure(self, variant: str, layout: str) -> Result:
         cluster, deck, outcomes = self._cluster, Deck(self._load, self._cluster.now), Counter[str]()
         count = self._experiment.transactions or MEASURED_WARM_UPS * self._load.warm_up * max(self._experiment.nodes // 6, 1)
@@ -181,10 +192,12 @@ class Procedure:
             cluster.set_pace("measurement")
             with clients.running(outcomes):
                 clients.serve_until(lambda: outcomes[COMMITTED] >= max(LEAD_IN_PART * count, 2 * len(self._urls)))
+                self._meet(clients)
                 outcomes.clear()
                 deck.latencies_s.clear()
                 before = cluster.read()
                 clients.serve_until(lambda: outcomes[COMMITTED] >= count)
+                self._meet(clients)
                 measured = cluster.read() - before, dict(outcomes), {kind: sorted(each) for kind, each in deck.latencies_s.items()}
             cluster.set_pace("set-up")
         leases = ", ".join(f"{ranges} at node {node}" for node, ranges in self._query(LEASES))

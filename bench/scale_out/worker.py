@@ -10,13 +10,14 @@ import sys
 import tempfile
 import threading
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NoReturn
 
 import msgspec
 
-from bench.scale_out.experiment import Experiment, Result
+from bench.scale_out.experiment import ENDED, Experiment, Result
 from bench.scale_out.load import StatementError
 from bench.sides.port import end_servers_on_sigterm
 from tests.released.sources import ROOT, source_of
@@ -38,6 +39,22 @@ def measure(experiment: Experiment, code: str = str(ROOT)) -> list[Result]:
             finally:
                 process.terminate()
         return msgspec.json.decode((tree / RESULTS).read_bytes(), type=list[Result])
+
+
+def measure_both(experiment: Experiment, other_code: str) -> tuple[list[Result], list[Result]]:
+    """Return the results of this code and another.  Real clusters run at the same time, because a machine's speed drifts."""
+    if not experiment.real:
+        return measure(experiment), measure(experiment, other_code)
+    with tempfile.TemporaryDirectory(prefix="dsdb-scale-out-") as meeting, ThreadPoolExecutor() as threads:
+
+        def measure_one(code: str) -> list[Result]:
+            try:
+                return measure(msgspec.structs.replace(experiment, meeting=meeting, slowdown=2 * experiment.slowdown), code)
+            finally:
+                Path(meeting, ENDED).touch()
+
+        other = threads.submit(measure_one, other_code)
+        return measure_one(str(ROOT)), other.result()
 
 
 def _git(*arguments: str) -> str:
