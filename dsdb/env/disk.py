@@ -2,8 +2,8 @@
 
     loop ── run(engine.sync) ─▶ queue ─▶ thread ── result ─▶ loop
 
-It replaces trio's thread pool, because a switch costs 37 µs instead of 74 (measured) and calls run in order.  The result returns through the
-poller, if there is one.  Trio's own way back from a thread needs one more turn of the loop and three more system calls.
+It replaces trio's thread pool, because a switch costs 37 µs instead of 74 (measured) and calls run in order.  The result returns through
+the poller, if there is one.  Trio's own way back from a thread needs one more turn of the loop and three more system calls.
 
 If the disk answers within PROMPT_S on average, the switch to the thread costs more than the call.  `try_run_inline` then runs the
 call in the event loop.  Time in which a thread waits for a processor does not count, where the system tells it.
@@ -161,12 +161,13 @@ class DiskThread:
 
 WAIT_PER_SOCKET_S, WAIT_MIN_S, WAIT_MAX_S = 0.0006, 0.0025, 0.01
 """A sync waits so long for each socket that had work in one iteration, within limits.  So a commit takes about as long as a few reads.
-The shortest wait is more than ten times the processor time of a sync in the thread.  It is also the limit for each written log,
-because the commits of a single writer, or of a hot row, cannot share a sync."""
+The shortest wait is more than ten times the processor time of a sync in the thread.  It is also the limit for each written log."""
 QUIET_S = 0.05
 """For so long after the loop has run out of work, a single ready socket is taken for the writer's own, which saves a poll."""
 BUSY_S = 0.25
 """A loop counts as busy for so long after a wait in which it never ran out of work."""
+SERIAL_SYNCS = 2
+"""After so many syncs in a row with the same number of logs, and one entry in each, commits count as serial."""
 
 
 class SyncPacing:
@@ -176,6 +177,10 @@ class SyncPacing:
         busy loop    work work work work work work work work
         its thread             ▒sync▒              ▒sync▒       at intervals, or as soon as no socket has work
 
+    Serial commits, those of a single writer or of a hot row, cannot share a sync.  Each wait would lower their rate, and so would the
+    thread, whose result takes another iteration.  So they are synced as in a quiet loop.  Once in BUSY_S a sync waits all the same, to find
+    out whether other writers have come, unless transactions queue for its rows.
+
     Invariants:
     - A sync waits only while the loop has other work, and for WAIT_MAX_S and one iteration at most.
 
@@ -184,7 +189,11 @@ class SyncPacing:
 
     def __init__(self) -> None:
         self.is_busy = False
-        """Syncs belong in the thread."""
+        """The next sync belongs in the thread."""
+        self.entries = self.lock_waiters = 0
+        """The log entries that it makes durable, and the transactions that queue for their rows.  The caller counts and resets them."""
+        self._last_logs = self._serial_syncs = 0
+        """The number of logs in the last sync, and how many in a row had so many, with one entry in each."""
         self._busy_until = self._quiet_until = self._synced_at = -math.inf
         self._waits_since = -math.inf
         """The beginning of the present wait, or the last sync if the loop was busy then."""
@@ -202,7 +211,10 @@ class SyncPacing:
             self._wait_s, self._waits_since = WAIT_MIN_S, self._synced_at if self.is_busy else now
         if self._is_due:
             return False
-        if ready_sockets:
+        is_serial = self.entries == logs == self._last_logs
+        if (is_serial and self.is_busy and self._serial_syncs >= SERIAL_SYNCS) or self.lock_waiters >= max(self.entries - 1, 1):
+            self.is_busy = False
+        elif ready_sockets:
             self._wait_s = max(self._wait_s, min(ready_sockets * WAIT_PER_SOCKET_S, logs * WAIT_MIN_S, WAIT_MAX_S))
             if now - self._waits_since < self._wait_s:
                 return True
@@ -210,7 +222,8 @@ class SyncPacing:
                 self.is_busy, self._busy_until = True, now + BUSY_S
         else:
             self._quiet_until = now + QUIET_S
-        self._is_due = True
+        self._serial_syncs = self._serial_syncs + 1 if is_serial else int(self.entries == logs)
+        self._last_logs, self._is_due = logs, True
         return False
 
     def note_sync(self, began: float) -> None:

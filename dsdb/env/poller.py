@@ -49,13 +49,13 @@ log = logging.getLogger("dsdb.env")
 # The flags of epoll, which `select` has on Linux only.
 _IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000, 1 << 31
 _ENDED = _ERROR | _HUNG_UP | _PEER_CLOSED
+_READING = _IN | _PEER_CLOSED | _EDGES
+
 _COUNTER_BYTES = 8
 """An event file holds one counter of this size."""
 if hasattr(os, "eventfd"):
     _EVENTFD_WRITE = ctypes.PyDLL(None).eventfd_write
     _EVENTFD_WRITE.argtypes = (ctypes.c_int, ctypes.c_uint64)
-
-_READING = _IN | _PEER_CLOSED | _EDGES
 
 RECEIVE_BYTES = 64 * 1024
 """Maximum bytes read from a socket per call.  Above 128 KiB the allocator maps and unmaps pages for each call, which costs five times as

@@ -349,6 +349,10 @@ class LockTable:
             taken += held_among(pack, keys)[:1] if pack.mode + mode >= _EXCLUSIVE else ()
         return bisect_left(keys, min(taken)) if taken else len(keys)
 
+    def count_waiting(self, keys: Sequence[bytes]) -> int:
+        """Return how many claims wait for one of these keys."""
+        return sum(len(self._queues[key]) for key in self._queues.keys() & keys)
+
     def blockers(self, claim: LockClaim) -> Blockers:
         """Return the holders that conflict with a claim at its next key; without any, the conflicting claims ahead of it."""
         if claim.state is not ClaimState.WAITING:

@@ -50,7 +50,17 @@ from dsdb.store.replica.replica import Proposal, Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_health import PROBE_KEY
 from dsdb.store.shared.messages import RaftEnvelope, ReplicaNotice, Transport
-from dsdb.store.state.commands import ChecksumCommand, Command, MergeCommand, MergeStepCommand, SplitCommand, decode_command
+from dsdb.store.state.commands import (
+    ChecksumCommand,
+    Command,
+    CommitCommand,
+    MergeCommand,
+    MergeStepCommand,
+    PrewriteCommand,
+    SplitCommand,
+    StageCommand,
+    decode_command,
+)
 from dsdb.store.state.merging import may_absorb
 from dsdb.store.state.state_machine import Result, is_error
 from dsdb.store.state.stored_state import META, encode, put_departing
@@ -188,6 +198,8 @@ class RaftLoop:
 
     def _note_proposal(self, replica: Replica, command: Command, now: float) -> None:
         self.append_batching.note_proposal(replica, command, now)
+        if replica.locks.waiting and isinstance(command, (CommitCommand, PrewriteCommand, StageCommand)):
+            self._sync_pacing.lock_waiters += replica.locks.count_waiting(command.keys)
         self._dirty.add(replica.range_id)
         self.awake.add(replica.range_id)
         self.schedule()
@@ -371,7 +383,7 @@ class RaftLoop:
     def _take_unsynced(self) -> _Unsynced:
         unsynced = self._marks, self._held
         self._marks, self._held = {}, []
-        self._unsynced_bytes = 0
+        self._unsynced_bytes = self._sync_pacing.entries = self._sync_pacing.lock_waiters = 0
         self._needs_sync = False
         return unsynced
 
@@ -502,6 +514,7 @@ class RaftLoop:
                 self._change_state(replica, ready)
             if ready.entries:
                 replica.log.append(self._batch, ready.entries)
+                self._sync_pacing.entries += len(ready.entries)
             if ready.stable:
                 self._marks[range_id] = ready.stable
                 self._needs_sync = True
