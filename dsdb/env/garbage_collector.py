@@ -38,6 +38,8 @@ THRESHOLDS = (2_000, 2, 1) if HAS_GENERATIONS else (0, 0, 0)
 """A full collection after 18,000 new objects.  Without generations, automatic collections would visit frozen objects, so they are off."""
 LOOK_S = 1.0 if HAS_GENERATIONS else 0.05
 """Time between two collections by the clock.  Python counts new objects minus freed ones, so it overlooks those that replace others."""
+OVERLOAD_TIMES = 5
+"""Collections are so much rarer while the node sheds load.  They would visit each waiting client's objects, which soon die anyway."""
 EVICTED_OBJECTS_MAX = 3_000
 """Objects that are thawed for one evicted value.  The plan of a small join has some hundreds."""
 GROWTH = 1.25
@@ -143,7 +145,10 @@ class GarbageCollector:
         """blocks: the size of the live heap, in blocks of Python's allocator.  newly_cached: returns what the caches have added since."""
         due_at = trio.current_time() + max(PASS_INTERVAL_S, blocks * BLOCK_INTERVAL_S)
         while trio.current_time() < due_at:
-            await beats.sleep_to_beat(LOOK_S)
+            times = OVERLOAD_TIMES if self.is_overloaded() else 1
+            gc.set_threshold(times * THRESHOLDS[0])
+            await beats.sleep_to_beat(times * LOOK_S)
+            gc.set_threshold(THRESHOLDS[0])
             self._collect()
             if self._has_frozen:
                 self._has_frozen = False
