@@ -373,6 +373,8 @@ class Watch:
         """The peer has closed or reset the connection.  Its last bytes may still be unread."""
         self.on_end: Callable[[], None] | None = None
         """Called at that moment, outside any task."""
+        self.on_unread: Callable[[], None] | None = None
+        """Called outside any task if bytes or the end arrive while there is no reader."""
         self._waiting = wait_message(self._abort_read)
         try:
             poller.register(self._file, _READING)
@@ -417,6 +419,8 @@ class Watch:
             return
         if (reader := self._reader) is None:
             self._is_missed = True
+            if self.on_unread is not None:
+                self.on_unread()
             return
         try:
             data = self._sock.recv(self._bytes_max)
@@ -457,7 +461,7 @@ class Watch:
         del self._poller.watches[self._file]
         with contextlib.suppress(OSError, ValueError):  # the event loop has ended
             self._poller.unregister(self._file)
-        self._file, self._waiting, self._is_missed, self.on_end = -1, None, True, None
+        self._file, self._waiting, self._is_missed, self.on_end, self.on_unread = -1, None, True, None, None
         self._wake_reader(outcome.Error(trio.ClosedResourceError("another task closed this connection")))
         task, self._writer = self._writer, None
         if task is not None:

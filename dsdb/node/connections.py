@@ -37,7 +37,7 @@ from dsdb.protocol.frames import SQL_MAGIC_PREFIX
 from dsdb.protocol.postgres.messages import ACCEPTS_TLS, POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, is_cancel_request, is_postgres
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
-from dsdb.session.accept import claimed_tenant, failed_log_in, final_error, send_final_error
+from dsdb.session.accept import claimed_tenant, final_error, internal_error, send_final_error
 from dsdb.session.admission import Admission
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import Client
@@ -64,8 +64,10 @@ LOG_IN_GAP_S, TLS_GAP_S = 0.005, 0.010
 """Time from one log-in to the next while the loop is never idle: some four times what opening and closing a session costs."""
 OVERLOAD_GAPS = 4
 """Factor of these times in an overload, when further sessions would only wait for admission."""
-OVERLOAD_OLDEST_EVERY = 8
-"""In an overload the oldest waiter gets only one of so many turns, because it would probably leave within its transaction."""
+PATIENT_S = 3.0
+"""In an overload the newest waiter goes first, unless the oldest has waited so long.  Others would leave within their transactions."""
+STARVED_EVERY = 16
+"""A starved node gives the newest only one of so many turns, because a client costs less here than with a session that is refused."""
 BURST_S = 0.1
 """Unused time counts for later log-ins up to this."""
 REFUSAL_LOG_S, REFUSAL_LINES_MAX = 60.0, 100
@@ -96,10 +98,10 @@ class LogInQueue:
     The oldest and the newest waiter alternate.  In order of arrival, clients with a time limit would all get in just before they give up.
     """
 
-    def __init__(self, is_overloaded: Callable[[], bool] = lambda: False) -> None:
-        self.waiters: OrderedDict[Pending[None], float] = OrderedDict()
-        """The oldest first, each with the gap that follows it."""
-        self.is_overloaded = is_overloaded
+    def __init__(self, is_overloaded: Callable[[], bool] = lambda: False, is_starved: Callable[[], bool] = lambda: False) -> None:
+        self.waiters: OrderedDict[Pending[None], tuple[float, float]] = OrderedDict()
+        """The oldest first, each with the time of its arrival and the gap that follows it."""
+        self.is_overloaded, self.is_starved = is_overloaded, is_starved
         """Asks admission control.  An idle loop then waits for other nodes, which log-ins need too."""
         self._due_at = float("-inf")
         self._is_running = False
@@ -114,7 +116,7 @@ class LogInQueue:
             return
         if not watch.has_ended:
             turn: Pending[None] = Pending()
-            self.waiters[turn], watch.on_end = gap_s, lambda: turn.settle(None)
+            self.waiters[turn], watch.on_end = (trio.current_time(), gap_s), lambda: turn.settle(None)
             if not self._is_running:
                 self._is_running = True
                 nursery.start_soon(self._run, poller)
@@ -138,8 +140,11 @@ class LogInQueue:
         self._is_running = False
 
     def _release(self) -> float:
-        takes_newest = next(self._turns) % (OVERLOAD_OLDEST_EVERY if self.is_overloaded() else 2) > 0
-        turn, gap_s = self.waiters.popitem(last=takes_newest)
+        number, (since, gap_s) = next(self._turns), next(iter(self.waiters.values()))
+        is_shedding = self.is_overloaded() and trio.current_time() - since < PATIENT_S
+        if is_shedding and self.is_starved() and number % STARVED_EVERY:
+            return gap_s
+        turn, (_, gap_s) = self.waiters.popitem(last=is_shedding or number % 2 > 0)
         turn.settle(None)
         return gap_s
 
@@ -176,7 +181,7 @@ class ConnectionDispatcher:
         self._queued_max = min(QUEUED_MAX, open_files.limit() // 4)
         self.admission = Admission()
         """The node replaces it with its own."""
-        self.log_ins, self.shed_log_ins = LogInQueue(), LogInQueue(lambda: self.admission.is_overloaded)
+        self.log_ins, self.shed_log_ins = LogInQueue(), LogInQueue(lambda: self.admission.is_overloaded, lambda: self.admission.is_starved)
         self._hurries_until = float("-inf")
         """Until then, a refusal for lack of files does not wait for the client's first bytes."""
         self.refused = 0
@@ -232,10 +237,12 @@ class ConnectionDispatcher:
         except Exception:
             # The task's root logs it.  A session has closed its connection by now, so only a client without one gets this error.
             with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                _dismiss(opening, failed_log_in())
+                _dismiss(opening, internal_error())
             raise
         finally:
-            if not isinstance(stream, TcpStream) or stream.sock.fileno() != -1:  # a session has closed its own
+            if isinstance(opening.stream, TcpStream):
+                opening.stream.close()
+            elif not isinstance(stream, TcpStream) or stream.sock.fileno() != -1:  # a session has closed its own
                 with trio.CancelScope(shield=True):
                     await opening.stream.aclose()
 
@@ -273,7 +280,12 @@ class ConnectionDispatcher:
             await trio.lowlevel.checkpoint()
         self._openings.pop(opening.scope, None)
         opening.scope.deadline = float("inf")
-        await queue.wait_turn(opening.stream, gap_s, nursery)
+        try:
+            await queue.wait_turn(opening.stream, gap_s, nursery)
+        except trio.BrokenResourceError:
+            if queue is self.shed_log_ins:
+                self.admission.note_lost_log_in()
+            raise
         opening.scope.deadline = trio.current_time() + OPENING_S
         self._add_opening(opening.scope)
 

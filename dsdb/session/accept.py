@@ -56,8 +56,8 @@ def final_error(error: ProtocolError | SqlError, *, is_native: bool) -> bytes:
     return encode_message(error_message(SESSION_STREAM, shown)) if is_native else error_response(shown, is_fatal=True)
 
 
-def failed_log_in() -> InternalError:
-    """Return the error for a bug before the session has begun."""
+def internal_error() -> InternalError:
+    """Return the error for a bug that no session can report."""
     return InternalError("internal error", hint="The log of the node has more; please report it.")
 
 
@@ -92,14 +92,15 @@ async def _serve_admitted(server: SessionServer, stream: trio.abc.Stream, data: 
         pass
     except Exception:  # the root of a log-in
         _LOG.exception("a log-in ended by an internal error")
-        await send_final_error(stream, failed_log_in(), data, server.limits)
+        await send_final_error(stream, internal_error(), data, server.limits)
     if connection is None:
         return
     try:
         if (ending := await connection.run()) is not None:
             await send_final_error(stream, ending, data, server.limits)
     except Exception:
-        # The root of the task: even the answer to a bug has failed.  An error now would wrongly say that the statement has not begun.
+        # The root of the task: even the answer to a bug has failed.
         _LOG.exception("session %d ended by an internal error", connection.session.session_id)
+        await connection.send_bug(internal_error())
     finally:
         server.remove(connection.session)

@@ -55,7 +55,7 @@ CONVOY_S = 30.0
 """Waits for locks and ranges are a convoy, and not a blockage, if all would end within this time at the present rate."""
 
 # The queue in an overload.
-AGE_PART, STALE_PART, REFUSAL_PART = 0.2, 0.6, 0.7
+AGE_PART, STALE_PART, REFUSAL_PART = 0.25, 0.6, 0.75
 """Parts of the clients' patience: the target for the median age of admitted transactions, and the waits after which a transaction comes
 last, and is refused.  Earlier refusals bring more retries.  After later ones clients time out and reconnect, which costs far more."""
 REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
@@ -68,7 +68,7 @@ RETRY_S, RETRIES_PASSED = 0.2, 64
 PROBE_EVERY = 32
 """One of so many transactions is never refused.  It shows whether clients still give up, and is admitted if its own does not."""
 GIVEN_UP_MIN, GIVEN_UP_PART = 8, 0.2
-"""An overload needs so many clients that give up within their patience, and this part of all that wait or run."""
+"""An overload needs so many clients that give up within their patience, and this part of all that wait or run, or were just admitted."""
 CONFIRMED_S = 1.0
 """Refusals begin if that happens again after this time.  A program that is killed gives up only once."""
 OVERLOAD_S_MIN = 3.0
@@ -76,16 +76,14 @@ OVERLOAD_S_MIN = 3.0
 PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
 """Bounds of the estimated patience: from above, and from below as a part of its peak."""
 
-# Limits of the work for long queues.
-LONG_QUEUE = 300
-"""A busy node with more waiting transactions sweeps less often."""
 TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
 
 _CHARS_MAX = 4096
 _COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*|(?!))*+"
-_CHEAP = re.compile(rf"(?is){_COMMENTS}(?:(?:SHOW|SET|RESET|CANCEL|DISCARD|DEALLOCATE|CLOSE|UNLISTEN)\b|SELECT 1[\s;]*$)")
-"""Statements that never wait.  Pools send them to check and reset their connections."""
+_CHEAP_VALUE = r"(?:1|(?:pg_catalog\.)?(?:pg_advisory_unlock_all|lastval|currval)\([^()]*\))"
+_CHEAP = re.compile(rf"(?is){_COMMENTS}(?:(?:SHOW|SET|RESET|CANCEL|DISCARD|DEALLOCATE|CLOSE|UNLISTEN)\b|SELECT\s+{_CHEAP_VALUE}[\s;]*$)")
+"""Statements that never wait.  Pools and drivers send them after a commit, which their error would seem to deny."""
 _ADMINISTRATIVE = re.compile(
     rf"(?is)\A{_COMMENTS}(?:ALTER|CREATE|DROP|GRANT|REVOKE|PAUSE|RESUME)\b|\b(?:system\.|pg_stat_|pg_locks|pg_\w+_backend)"
 )
@@ -129,8 +127,6 @@ class _Waiter(Pending[bool], kw_only=True):
     since: float
     requested_at: float
     """When its client began to wait, perhaps for its log-in."""
-    statements: int
-    """The node's useful statements up to `since`."""
     is_probe: bool
     is_retry: bool
 
@@ -171,6 +167,10 @@ class Overload:
             self._count = self._waited_s = 0.0
             self.impatient = {each: at for each, at in self.impatient.items() if now - at < PROBE_EVERY * self.patience_s}
 
+    def prolong(self, now: float) -> None:
+        """Count a client that gives up before its log-in.  That neither begins nor confirms an overload."""
+        self._seen_at = now
+
     def review(self, now: float) -> None:
         """End the overload if clients no longer give up."""
         if now > self._seen_at + max(OVERLOAD_S_MIN, 2 * self.patience_s):
@@ -182,12 +182,8 @@ class Admission(TransactionSlots):
 
     is_limited = True
 
-    def __init__(self, count_statements: Callable[[], int] = int) -> None:
-        """count_statements: returns how many have ended at this node."""
+    def __init__(self) -> None:
         super().__init__()
-        self._count_statements = count_statements
-        self._wasted_statements = 0
-        """Those that have waited in vain, with their BEGIN and ROLLBACK."""
         self.limit = SLOTS
         self.waiting: dict[SessionState, _Waiter] = {}
         """The oldest first."""
@@ -207,13 +203,15 @@ class Admission(TransactionSlots):
         self.is_busy = False
         """Whether short statements fill the node."""
         self._rates: dict[Tenant, float] = {}
-        """In an overload: the admissions from each queue in about the last second."""
+        """The admissions from each queue in about the last second."""
         self.stalled_s = STALLED_S
         """The time after which a statement is no longer short."""
         self.remote_lag_s: Callable[[int], float] = lambda _: 0.0
         """Returns the highest lag of the nodes that owe this one at least so many answers."""
         self.on_wait: Callable[[], None] = lambda: None
         """Wakes the sweep, without which idle transactions would keep their slots."""
+        self.on_leave: Callable[[SessionState], None] = lambda _: None
+        """Learns that a session has left its queue."""
         self.queued = self.refused = self.abandoned = 0
         """Transactions since the start that have waited, were refused, and whose clients gave up in the queue."""
         self.waited_s = 0.0
@@ -233,9 +231,13 @@ class Admission(TransactionSlots):
         return any(each.host == host for each in self.waiting) if tenant is None else tenant in self._overload.impatient
 
     @property
-    def is_saturated(self) -> bool:
-        """Whether it refuses transactions, or is busy and has a long queue."""
-        return self.is_refusing or (self.is_busy and len(self.waiting) > LONG_QUEUE)
+    def is_starved(self) -> bool:
+        """Whether even a few transactions are too slow for their clients."""
+        return self.limit < 2 * SLOTS_MIN
+
+    def note_lost_log_in(self) -> None:
+        """Record that a client of the present overload has left before its log-in."""
+        self._overload.prolong(trio.current_time())
 
     async def wait(self, session: SessionState, text: str) -> None:
         """Admit the transaction of a statement that has found no free slot, unless the statement is cheap.  Raises OverloadedError."""
@@ -268,7 +270,7 @@ class Admission(TransactionSlots):
         is_retry = session.has_waited_in_vain and now - session.admitted_at < RETRY_S
         requested_at = session.connected_at if now - session.connected_at < min(self._overload.patience_s, REFUSAL_S_MAX) else now
         is_probe = not self.queued % PROBE_EVERY
-        waiter = _Waiter(since=now, requested_at=requested_at, statements=self._useful_statements(), is_probe=is_probe, is_retry=is_retry)
+        waiter = _Waiter(since=now, requested_at=requested_at, is_probe=is_probe, is_retry=is_retry)
         self.waiting[session] = self._queues.setdefault(tenant, OrderedDict())[session] = waiter
         session.admitted_at, session.connected_at = math.inf, -math.inf
         if session in self.slots:
@@ -278,29 +280,14 @@ class Admission(TransactionSlots):
         finally:
             session.admitted_at, session.has_waited_in_vain = trio.current_time(), not waiter.peek()
             self.waited_s += session.admitted_at - waiter.since
-            if session.has_waited_in_vain:
-                self._wasted_statements += 1 if session.transaction is None else 3
             if session in self.waiting:
                 self._dequeue(tenant, session)
-
-    def deadline_of(self, session: SessionState, timeout_s: float) -> float:
-        """Return a new deadline for a statement that has reached its timeout.  It has passed, unless the queue has made the statement late.
-
-        Without a queue, all sessions would take turns with their statements.  With it, the first statement waits for whole transactions.
-        So that one fails only if a statement for each waiting session takes longer than the timeout, and the slots cannot grow.
-        """
-        if (waiter := self.waiting.get(session)) is None:
-            return min(session.admitted_at, trio.current_time()) + timeout_s
-        now, ended = trio.current_time(), self._useful_statements() - waiter.statements
-        return now + timeout_s if self.limit > SLOTS or ended * timeout_s >= len(self.waiting) * (now - waiter.since) else -math.inf
-
-    def _useful_statements(self) -> int:
-        return self._count_statements() - self._wasted_statements
 
     def _dequeue(self, tenant: Tenant, session: SessionState) -> _Waiter:
         del self._queues[tenant][session]
         if not self._queues[tenant]:
             del self._queues[tenant]
+        self.on_leave(session)
         return self.waiting.pop(session)
 
     def pass_slot(self, session: SessionState, *, is_streaming: bool) -> None:
@@ -323,10 +310,11 @@ class Admission(TransactionSlots):
     def _admit(self, tenant: Tenant) -> None:
         queue = self._queues[tenant] = self._queues.pop(tenant)
         session = next(iter(queue))
-        if tenant in self._overload.impatient:
-            rate = self._rates[tenant] = self._rates.get(tenant, 0.0) + 1
+        rate = self._rates[tenant] = self._rates.get(tenant, 0.0) + 1
+        if not self._has_patient_client(tenant):
             # If all can be served in time, the newest must not go first: the oldest would give up, and prove an overload for ever.
-            if len(queue) > rate * STALE_PART * self._overload.patience_s and not self._has_patient_client(tenant):
+            stale_s = STALE_PART * self._overload.patience_s
+            if len(queue) > rate * stale_s or (not self._overload.is_confirmed and trio.current_time() - queue[session].since > stale_s):
                 session = self._newest(queue)
         self.slots.add(session)
         session.admitted_at = trio.current_time()
@@ -358,14 +346,18 @@ class Admission(TransactionSlots):
         """Record that a client no longer waits for its transaction.  That is evidence only if a crowd has delayed it."""
         waiter, overload = self.waiting.get(session), self._overload
         if waiter is not None:
-            # The client may have been idle since its BEGIN.
-            self.abandoned, waited_s = self.abandoned + 1, min(waited_s, trio.current_time() - waiter.since + CONFIRMED_S)
+            # The client may have been idle since its BEGIN, or have waited for its log-in before that.
+            self.abandoned, queued_s = self.abandoned + 1, trio.current_time() - waiter.requested_at
+            waited_s = min(max(waited_s, queued_s), queued_s + CONFIRMED_S)
         self.note_failure(session)
         is_crowded = self.waiting or overload.patience_s or len(self._contenders) >= SLOTS
-        if waiter is not None or (is_crowded and session in self._contenders and waited_s >= REFUSAL_S_MIN):
+        if waiter is not None or (is_crowded and (session in self._contenders or session in self.slots) and waited_s >= REFUSAL_S_MIN):
             tenant = _tenant_of(session)
             weight = PROBE_EVERY if waiter is not None and waiter.is_probe and overload.is_confirmed and tenant in overload.impatient else 1
             clients, queued = len(self.waiting) + len(self._contenders), len(self._queues.get(tenant, ()))
+            if self.waiting and not overload.patience_s:
+                # Nothing commits until the order changes, and that causes no errors.  So it needs less evidence than refusals do.
+                clients = min(clients, round(sum(self._rates.values())))
             overload.note(trio.current_time(), tenant, waited_s, weight=weight, clients=clients, queued=queued)
 
     @property
@@ -379,7 +371,7 @@ class Admission(TransactionSlots):
         patience_s = self._overload.patience_s
         blocked = {session for session, (usage, _) in usages.items() if usage is Usage.WAIT}
         kept = math.exp(self.swept_at - now)
-        self._rates = {tenant: rate * kept for tenant, rate in self._rates.items() if tenant in self._overload.impatient}
+        self._rates = {tenant: rate * kept for tenant, rate in self._rates.items() if rate >= 1}
         self._unblocked = self._unblocked * kept + len(self._blocked - blocked)
         self._blocked, self.swept_at = blocked, now
         self._contenders = set(usages) if self._unblocked * CONVOY_S > len(blocked) else usages.keys() - blocked

@@ -32,7 +32,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.session.link import Link
+from dsdb.session.link import Link, send_last
 from dsdb.session.session import Session
 from dsdb.sql.errors import ProtocolViolationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.notifications import Notification
@@ -66,7 +66,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         self._limits = session.limits
         session.watch = self._watch
         if self._link.watch is not None:
-            self._link.watch.on_end = self._note_end
+            self._link.watch.on_end, self._link.watch.on_unread = self._note_end, session.note_input
         self._listener = session.state.listener
         # Messages that were read and wait for their turn.
         self._inbox = inbox
@@ -81,6 +81,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
         self._answers = Holding()
         # A send has started and not ended.  If it was cancelled, nothing more can be sent to the client.
         self._is_sending = False
+        # The statement that an interruption has ended, until its answer is queued.
+        self._interrupted_id = 0
         self._nursery: trio.Nursery | None = None
         self._is_watching = False
         self._watcher_ended = trio.Event()
@@ -106,6 +108,10 @@ class ClientConnection(abc.ABC, Generic[Message]):
     @abc.abstractmethod
     def _queue_notification(self, notification: Notification) -> None:
         """Queue a notification for the client."""
+
+    @abc.abstractmethod
+    def _encode_last_error(self, error: SqlError) -> bytes:
+        """Encode an error after which the connection ends, and no client sends its statement again."""
 
     # The connection's own task.
 
@@ -133,17 +139,22 @@ class ClientConnection(abc.ABC, Generic[Message]):
         """Send the answers that are owed, and choose the error that ends the session."""
         session = self.session
         session.ending = shown = session.fail_statement(error)
-        if session.running_id or self._outbox:
-            session.ending = UnknownOutcomeError(shown.message, detail="The last statement may have taken effect.", hint=shown.hint)
-        if session.running_id:
-            self._answer_interruption(session.running_id, session.ending)
+        if (owed_id := session.running_id or self._interrupted_id) or self._outbox:
+            session.ending = _unknown_outcome(shown)
+        if owed_id:
+            self._answer_interruption(owed_id, session.ending)
         if not self._is_sending:
             with trio.move_on_after(self._limits.linger_seconds), suppress(ClientGoneError):
                 await self._flush()
 
+    async def send_bug(self, error: SqlError) -> None:
+        """Tell the client that `run` has failed, without the code that answers statements.  Within a message that is impossible."""
+        if not self._is_sending:
+            await send_last(self._link.stream, self._encode_last_error(_unknown_outcome(error)), self._limits)
+
     def _break_cycles(self) -> None:
         """Let reference counting free the session.  Clients that keep reconnecting would keep the garbage collector busy."""
-        self.session.watch = lambda: None
+        self.session.watch = lambda: False
 
     async def _serve_session(self, nursery: trio.Nursery) -> None:
         """Serve until the session ends, then cancel the watcher."""
@@ -165,7 +176,9 @@ class ClientConnection(abc.ABC, Generic[Message]):
         """Answer the statement that was interrupted.  Return whether the session goes on."""
         reason, running_id = self.session.take_interruption()
         if running_id and reason is not None:
+            self._interrupted_id = running_id
             self._answer_interruption(running_id, reason)
+            self._interrupted_id = 0
         if reason is None or self._is_sending:
             return False
         await self._flush()
@@ -191,6 +204,10 @@ class ClientConnection(abc.ABC, Generic[Message]):
                     await self._link.stream.send_all(memoryview(data)[sent:])
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 raise ClientGoneError from None
+            except TypeError:
+                # A part is no buffer, so nothing was sent.  They stay queued, because the client still waits for them.
+                self._outbox, self._is_sending = parts, False
+                raise
             self._is_sending = False
             if self._answers.size:
                 self._answers.close()
@@ -302,16 +319,17 @@ class ClientConnection(abc.ABC, Generic[Message]):
         if not will_notice and self._nursery is not None and self.session.running_s >= self._limits.watch_seconds:
             self._is_at_end |= self._cancel_abandoned()
 
-    def _watch(self) -> None:
+    def _watch(self) -> bool:
         if self._is_watching or self.is_reading_input or self._fault is not None or self._nursery is None:
-            return
+            return self._is_watching
         if self._is_at_end or (self._link.watch is not None and self._link.watch.has_ended):
             self._is_at_end |= self._cancel_abandoned()
         if self._is_at_end or self._link.is_silent() or self._is_inbox_full:
-            return  # the next sweep looks again
+            return self._link.watch is not None and self._link.is_silent()
         self._is_watching = True
         self._watcher_ended = trio.Event()
         self._nursery.start_soon(self._read_during_statement)
+        return True
 
     def _cancel_abandoned(self) -> bool:
         """Cancel the running statement, whose client has left, unless a setting forbids that.  Return whether it is cancelled."""
@@ -336,3 +354,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         finally:
             self._is_watching = False
             self._watcher_ended.set()
+
+
+def _unknown_outcome(error: SqlError) -> UnknownOutcomeError:
+    return UnknownOutcomeError(error.message, detail="The last statement may have taken effect.", hint=error.hint)

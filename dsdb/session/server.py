@@ -41,7 +41,7 @@ from dsdb.sql.statements.executor import StatementExecutor
 FOLDED_MIN = 256
 """The sweep moves the times of statements into their histogram once there are so many."""
 OVERLOAD_SWEEP_TIMES = 3
-"""Sweeps are so much rarer on a saturated node, because hundreds of sessions wait then."""
+"""Sweeps are so much rarer while the node refuses transactions, because hundreds of sessions retry then."""
 LATE_S = 0.005
 """If the sweep is later than this, the node has kept its statements waiting."""
 RESERVED_SESSIONS = 3
@@ -82,7 +82,6 @@ class SessionServer:
         """The node replaces them with its own."""
         self.running = RunningStatements()
         self.admission = self.running.admission
-        self.admission.on_wait = self.running.wake_sweep
         self._ended_by_busiest = 0
         # In the order in which they began.
         self._sessions: dict[Session, None] = {}
@@ -99,7 +98,7 @@ class SessionServer:
     def statistics(self) -> SessionStatistics:
         """Return the number of sessions and statements.  Any thread may call it."""
         # The event loop changes the dictionary meanwhile, and `list` copies it in one step.
-        running = sum(bool(session.running_id) for session in list(self.running.sessions))
+        running = sum(bool(session.running_id) for session in list(self.running.sessions)) + len(self.running.parked)
         return SessionStatistics(sessions=len(self._sessions), running=running, statements=self.running.begun)
 
     def count_statements(self) -> tuple[int, int]:
@@ -165,7 +164,7 @@ class SessionServer:
                 self.running.sweep_asleep = woken = trio.Event()
                 with trio.move_on_at(min((session.idle_deadline for session in self.running.limited), default=NEVER)):
                     await woken.wait()
-            due = trio.current_time() + self.limits.sweep_seconds * (OVERLOAD_SWEEP_TIMES if self.admission.is_saturated else 1)
+            due = trio.current_time() + self.limits.sweep_seconds * (OVERLOAD_SWEEP_TIMES if self.admission.is_refusing else 1)
             self.running.lateness.since = due + LATE_S
             await beats.sleep_until(due)
             now = trio.current_time()

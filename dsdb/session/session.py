@@ -90,6 +90,10 @@ class RunningStatements:
     def __init__(self) -> None:
         self.sessions: dict[Session, None] = {}
         """Those that run a statement, or have done so since the last sweep."""
+        self.parked: dict[SessionState, Session] = {}
+        """Those that sweeps skip, because they only wait for admission.  They are hundreds when the node has no time to spare."""
+        self._parked_until: dict[SessionState, float] = {}
+        """The deadlines of those that have one."""
         self.limited: dict[Session, None] = {}
         """Those that a timeout may end between two statements."""
         self.begun = self.ended = 0
@@ -109,7 +113,8 @@ class RunningStatements:
         """None unless the operator has asked for them."""
         self.lateness = Lateness()
         """The sweep sets it."""
-        self.admission = Admission(lambda: self.ended)
+        self.admission = Admission()
+        self.admission.on_wait, self.admission.on_leave = self.wake_sweep, self.unpark
 
     def count_slots(self, now: float, *, lag_s: float) -> None:
         """Tell admission control what the admitted transactions do.  lag_s: how late this sweep is."""
@@ -125,14 +130,29 @@ class RunningStatements:
         """Check the next sessions and those past their statement timeout, and forget those that are no longer active."""
         self.sweeps += 1
         behind: list[bool] = []
+        if self._parked_until:
+            for state in [state for state, deadline in self._parked_until.items() if now >= deadline]:
+                self.unpark(state)
         sessions = iter(self.sessions)
         for session in [*islice(sessions, SWEPT_MAX), *[each for each in sessions if now >= each.deadline]]:
             if (is_behind := session.sweep(now)) is not None:
                 behind.append(is_behind)
             del self.sessions[session]
-            if session.is_swept:
+            if session.is_swept and session.state not in self.parked:
                 self.sessions[session] = None
         self.on_sweep(2 * sum(behind) >= len(behind) > 0)
+
+    def park(self, session: "Session", deadline: float) -> None:
+        """Skip the session that is being swept, until a deadline or `unpark`."""
+        self.parked[session.state] = session
+        if deadline < NEVER:
+            self._parked_until[session.state] = deadline
+
+    def unpark(self, state: SessionState) -> None:
+        """Let sweeps check a session again."""
+        if (session := self.parked.pop(state, None)) is not None:
+            self._parked_until.pop(state, None)
+            self.sessions[session] = None
 
     def wake_sweep(self) -> None:
         """Wake the sweep, if it sleeps."""
@@ -164,7 +184,6 @@ class Session:
         # The statement's start and deadline in trio's time.
         self._began = 0.0
         self.deadline = NEVER
-        self._timeout_s = 0.0
         # The deadline of its transaction, and `ended_transactions` when that was set.
         self._transaction_deadline, self._timed_transaction = NEVER, 0
         # The text of the running statement, or the start of the last one.
@@ -210,8 +229,8 @@ class Session:
         """If set, no further statement starts, and the session ends with this error."""
         self.is_pipeline_cancelled = False
         """A cancel request has come since the current pipeline began, so its remaining statements must not run."""
-        self.watch: Callable[[], None] = lambda: None
-        """Starts to read the connection while a statement runs."""
+        self.watch: Callable[[], bool] = lambda: False
+        """Starts to read the connection while a statement runs.  Returns whether it needs no further call before `note_input`."""
         state.locks.end_session = partial(self.end_with, at_once=True)
 
     # Called by the server.
@@ -277,10 +296,9 @@ class Session:
 
         Returns whether the client is behind; None if its statement is long, or waits for admission.
         """
-        if self.state.admitted_at == self.deadline == self._transaction_deadline == NEVER:
-            # Hundreds may wait for admission, and the node has no time to spare then.
-            if now - self._began >= self.limits.watch_seconds:
-                self.watch()
+        if self.state.admitted_at == NEVER and now < (deadline := min(self.deadline, self._transaction_deadline)):
+            if now - self._began >= self.limits.watch_seconds and self.watch() and self.state in self.state.admission.waiting:
+                self._running_statements.park(self, deadline)
             return None
         is_behind: bool | None = self._backlog.check(now, self._active_s + (now - self._began if self.running_id else 0.0), self.ended)
         if self.running_id and (now > self._timeline.lateness.since or len(self._timeline.marks) >= MARKS_MAX):
@@ -296,17 +314,11 @@ class Session:
         elif now >= self._transaction_deadline:
             self._end_long_transaction()
         elif now >= self.deadline:
-            self._time_out(now)
+            self.deadline = NEVER
+            self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
         elif now - self._began >= self.limits.watch_seconds:
             self.watch()
         return is_behind
-
-    def _time_out(self, now: float) -> None:
-        """Cancel the statement, unless it is late only because of its wait for admission."""
-        self.deadline = self._running_statements.admission.deadline_of(self.state, self._timeout_s)
-        if now >= self.deadline:
-            self.deadline = NEVER
-            self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
 
     @property
     def idle_deadline(self) -> float:
@@ -339,6 +351,8 @@ class Session:
         self.is_pipeline_cancelled = True
         if self.running_id:
             self.interrupt(QueryCanceledError("canceling statement due to user request"))
+        else:
+            self._note_given_up()  # its next statement may wait in the socket
 
     def count_times(self, *, has_ended: bool = False) -> None:
         """Add its times to those of its database; at its end also the reason for that."""
@@ -426,6 +440,10 @@ class Session:
 
     # Called by the connection.
 
+    def note_input(self) -> None:
+        """Record that bytes, or the end of the connection, have arrived while no task reads."""
+        self._running_statements.unpark(self.state)
+
     def new_scope(self) -> trio.CancelScope:
         """Replace `scope`, and return it."""
         self.scope, self.is_interrupted = trio.CancelScope(), False
@@ -466,8 +484,8 @@ class Session:
 
     def restart_timeout(self, timeout_ms: int = 0) -> None:
         """Give a statement, such as the next of a text, its own time.  timeout_ms: 0 for the setting as it is now."""
-        now, self._timeout_s = self._now(), (timeout_ms or self.state.settings.statement_timeout_ms) / 1000 or NEVER
-        self.deadline = now + self._timeout_s
+        now = self._now()
+        self.deadline = now + ((timeout_ms or self.state.settings.statement_timeout_ms) / 1000 or NEVER)
         self._time_transaction(now)
 
     def _time_transaction(self, now: float) -> None:
@@ -574,7 +592,9 @@ class Session:
 
     async def end(self) -> None:
         """Roll back the open transaction, drop temporary tables, and release locks."""
-        if self.state.status is TransactionStatus.ACTIVE and self.is_abandoned:
+        transaction = self.state.transaction if self.state.status is TransactionStatus.ACTIVE and self.ending is None else None
+        # Patient programs also close their sessions without a commit, but not after writes.
+        if transaction is not None and (self.is_abandoned or transaction.has_written):
             self._note_given_up()
         if self.state.transaction is not None or self.state.temporary.schema_id is not None or self.state.locks.claims:
             try:

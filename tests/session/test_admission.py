@@ -124,12 +124,15 @@ def test_patient_clients_get_no_error_and_others_pass_their_queue() -> None:
     async def body(scene: Scene) -> None:
         begun, locker, root, ann = [await scene.session(user) for user in ("root", "root", "root", "ann")]
         tools = [await scene.session(application="psql") for _ in range(3)]
+        pooled, _ = await connect(scene.hosts, scene.one)
         await begun.all("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
         await locker.run("SELECT pg_advisory_lock(1)")
         async with scene.crowd(BLOCK) as outcomes:
             await trio.sleep(2)
             for session, text in ((begun, "SELECT 2"), (locker, "SELECT 2"), (tools[0], "SELECT 2"), (root, "/* a */ show timezone")):
                 assert await seconds_of(session.run(text)) < 0.01, text
+            reset = "SELECT pg_advisory_unlock_all();\nCLOSE ALL;\nUNLISTEN *;\nRESET ALL;"
+            assert await seconds_of(values(pooled, reset)) < 0.1, "asyncpg sends it after each commit"
             began = trio.current_time()
             assert await root.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'Admission'") > 50
             await ann.run("SELECT 2")
@@ -183,6 +186,25 @@ def test_an_overload_ends_with_its_cause_although_a_queue_remains() -> None:
             await trio.sleep(4)
             await count_anew(3, pool)
             assert (list(pool), bool(scene.admission.waiting), scene.admission.is_overloaded) == (["ok"], True, False)
+
+    play(body)
+
+
+def test_writers_that_close_their_sessions_show_an_overload_early_and_cause_no_error() -> None:
+    async def body(scene: Scene) -> None:
+        readers, writers = [await scene.session() for _ in range(10)], [await scene.session() for _ in range(10)]
+        for number, (reader, writer) in enumerate(zip(readers, writers, strict=True)):
+            await reader.all("BEGIN; SELECT 2")
+            await writer.all(f"BEGIN; INSERT INTO t (id) VALUES ({100 + number})")
+        async with scene.crowd(BLOCK, 100) as outcomes:
+            await trio.sleep(1.5)
+            for sessions in (readers, writers):
+                for session in sessions:
+                    scene.admission.slots.add(session.state)
+                    await session.served.end()
+                assert scene.admission.is_overloaded == (sessions is writers)
+            await trio.sleep(2)
+        assert list(outcomes) == ["ok"]
 
     play(body)
 
@@ -294,17 +316,16 @@ def test_a_lagging_leaseholder_slows_only_the_gateways_that_wait_for_it(monkeypa
     play(body)
 
 
-@pytest.mark.parametrize(("statements", "clients", "answer"), [(8, 20, ""), (1, 80, "E 57014")])
-def test_a_waiting_statement_times_out_only_if_it_would_without_a_queue(statements: int, clients: int, answer: str) -> None:
+@pytest.mark.parametrize("clients", [pytest.param(20, id="in the queue"), pytest.param(9, id="after it")])
+def test_the_wait_counts_towards_the_statement_timeout(clients: int) -> None:
     async def body(scene: Scene) -> None:
         client, _ = await connect(scene.hosts, scene.one)
-        await values(client, "SET statement_timeout = '1s'")
-        async with scene.crowd(WORK if statements == 1 else f"BEGIN; {f'{WORK}; ' * statements} COMMIT", clients):
+        await values(client, "SET statement_timeout = '2s'")
+        async with scene.crowd(f"BEGIN; {f'{WORK}; ' * 8} COMMIT", clients):
             await trio.sleep(2)
-            began = trio.current_time()
-            assert await values(client, "SELECT pg_sleep(0.95)::text") == [answer]
-            assert trio.current_time() - began < 1.1 if answer else trio.current_time() - began > 3
-            assert await values(client, "SELECT pg_sleep(1.1)") == ["E 57014"]
+            with trio.fail_after(2.1):
+                assert await values(client, "SELECT pg_sleep(1.9)") == ["E 57014"]
+            assert scene.admission.abandoned == (clients == 20)
 
     play(body)
 

@@ -19,7 +19,7 @@ from dsdb.env import Address, open_files
 from dsdb.env.network import TcpNetwork
 from dsdb.env.poller import install_poller
 from dsdb.env.tls import TlsNetwork, TlsStream, _shake_hands
-from dsdb.node.connections import BURST_S, LOG_IN_GAP_S, OPENING_S, OVERLOAD_GAPS, ConnectionDispatcher
+from dsdb.node.connections import BURST_S, LOG_IN_GAP_S, OPENING_S, OVERLOAD_GAPS, PATIENT_S, STARVED_EVERY, ConnectionDispatcher
 from dsdb.protocol.frames import SQL_MAGIC
 from dsdb.protocol.messages import Execute, encode_message
 from dsdb.protocol.postgres.messages import CANCEL_CODE, POSTGRES_TLS
@@ -153,6 +153,20 @@ async def test_in_an_overload_even_an_idle_loop_takes_few_log_ins_and_mostly_the
     port.clock.jump(OVERLOAD_GAPS * LOG_IN_GAP_S)
     await trio.to_thread.run_sync(lambda: [client.recv(1) for client in clients])
     assert len(port.users()) == 20
+
+
+@serving
+async def test_a_starved_node_takes_fewer_log_ins_unless_their_clients_are_patient(port):
+    queue = port.dispatcher.log_ins
+    queue.is_overloaded, queue.is_starved, queue._due_at = lambda: True, lambda: True, 0.01
+    for number in range(9):
+        port.connect(log_in(number))
+        await busy_until(lambda number=number: len(port.waiters) > number)
+    for pauses, users in (([0.03] * STARVED_EVERY, {8}), ([PATIENT_S, 0.03, 0.03], {0, 1, 7, 8})):
+        for seconds in pauses:
+            port.clock.jump(seconds)
+            await trio.testing.wait_all_tasks_blocked()
+        assert port.users() == users
 
 
 @serving

@@ -12,8 +12,9 @@ from dsdb.node.connections import ConnectionDispatcher
 from dsdb.session.admission import Admission
 from dsdb.session.connection import ClientConnection
 from dsdb.session.native.connection import NativeConnection
+from dsdb.session.postgres.connection import PostgresConnection
 from dsdb.session.server import SessionServer
-from dsdb.session.session import Session
+from dsdb.session.session import RunningStatements, Session
 from dsdb.sql.statements.executor import StatementExecutor
 
 ERRORS = (psycopg.Error, dsdb.Error)
@@ -67,6 +68,26 @@ def test_a_bug_around_a_statement_says_that_its_outcome_is_unknown(owner, monkey
     assert "secret" not in str(raised.value)
 
 
+@both_drivers
+@pytest.mark.parametrize("place", ["encoding", "sending", "interruption"])
+def test_a_bug_that_spoils_every_answer_is_told_and_the_write_is_not_repeated(owner, monkeypatch, driver, place):
+    kind, name = NativeConnection if driver is dsdb else PostgresConnection, f"{driver.__name__} {place}"
+    flush, text = kind._flush, f"INSERT INTO t VALUES ('{name}')"
+    with connect(owner, driver) as client, monkeypatch.context() as patch:
+        if place == "encoding":
+            patch.setattr(kind, "_flush" if driver is dsdb else "_finish", bug)
+            patch.setattr(Session, "fail_statement", bug)
+        elif place == "sending":
+            patch.setattr(kind, "_flush", lambda self: self._outbox.append(None) or flush(self))
+        else:
+            patch.setattr(kind, "_answer_interruption", bug)
+            text = f"DO $$ BEGIN {text}; COMMIT; PERFORM pg_cancel_backend(pg_backend_pid()), pg_sleep(60); END $$"
+        with pytest.raises(ERRORS, match="internal error") as raised:
+            client.execute(text)
+    assert raised.value.sqlstate == "40003"
+    assert owner.execute("SELECT count(*) FROM t WHERE name = ?", [name]).fetchone() == (1,)
+
+
 def test_our_driver_does_not_repeat_a_write_that_a_bug_follows(owner, monkeypatch):
     with connect(owner, dsdb) as client:
         plant_once(monkeypatch, Session, "end_statement")
@@ -96,3 +117,25 @@ def test_a_copy_whose_client_leaves_the_queue_is_dropped(owner, monkeypatch):
         same.shutdown(socket.SHUT_RDWR)
     assert is_dropped.wait(30)
     client.close()
+
+
+@both_drivers
+def test_sweeps_skip_a_waiting_statement_and_its_client_can_still_cancel_it(owner, monkeypatch, driver):
+    park, parked = RunningStatements.park, []
+    with connect(owner, driver) as client:
+        canceller = threading.Timer(0.1, client.cancel if driver is dsdb else client.cancel_safe)
+
+        def park_and_cancel(running, session, deadline):
+            park(running, session, deadline)
+            parked.append(running)
+            if len(parked) == 1:
+                canceller.start()
+
+        client.execute("SET statement_timeout = '30s'")
+        monkeypatch.setattr(RunningStatements, "park", park_and_cancel)
+        monkeypatch.setattr(Admission, "limit", property(lambda _: 0, lambda *_: None), raising=False)
+        with pytest.raises(ERRORS, match="user request"):
+            client.execute("SELECT 2")
+        canceller.join()
+    assert len(parked) <= 2
+    assert not parked[0].parked

@@ -154,6 +154,10 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._is_pipeline_failed = True
         self._queue(self._error(running_id, error))
 
+    def _encode_last_error(self, error: SqlError) -> bytes:
+        # On the session's stream it would say that the statement has not begun.
+        return encode_message(error_message(self.session.running_id or self._side.last_stream, error, self._state.status))
+
     async def _run_text(self, message: Execute) -> None:
         parameters = await run_in_thread(parameters_of, message) if are_heavy(message.values) else parameters_of(message)
         self.session.parameters = parameters

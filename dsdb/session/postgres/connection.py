@@ -283,6 +283,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._side.fail(is_extended=running_id == _EXTENDED)
         self._owes_ready = running_id != _EXTENDED
 
+    def _encode_last_error(self, error: SqlError) -> bytes:
+        return error_response(error, is_fatal=True)
+
     # Running statements.
 
     def _prepare(self, text: str) -> Awaitable[Sequence[ParsedStatement | CopyCommand]]:
