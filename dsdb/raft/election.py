@@ -183,17 +183,20 @@ class Election(Leading):
     def _answer(self, message: Vote, term: int, *, granted: bool) -> None:
         """Reply with the vote and with this replica's commit index, which may tell the candidate that a protected leader was removed."""
         log = self.log
-        self._after_sync += (
-            VoteReply(
-                to=message.sender,
-                sender=self.replica,
-                term=term,
-                pre=message.pre,
-                granted=granted,
-                commit=log.commit,
-                commit_term=log.term(log.commit),
-            ),
+        reply = VoteReply(
+            to=message.sender,
+            sender=self.replica,
+            term=term,
+            pre=message.pre,
+            granted=granted,
+            commit=log.commit,
+            commit_term=log.term(log.commit),
         )
+        if message.pre and granted:
+            # It promises nothing.  If it waited for a sync, our own request could overtake it, and both replicas would become candidates.
+            self._messages += (reply,)
+        else:
+            self._after_sync += (reply,)
 
     def _learn_commit(self, message: Vote | VoteReply) -> None:
         """Advance the commit index to that of another replica, if this log has the same entry there."""

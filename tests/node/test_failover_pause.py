@@ -52,3 +52,9 @@ def test_no_write_waits_for_more_than_a_second(seed: int) -> None:
 def test_a_voter_does_not_depose_the_leader_that_it_has_just_elected() -> None:
     """With this seed, the campaigns of voters fall due while their votes are being synced."""
     assert 0.5 < longest_wait_s(13, sync_s=0.008) <= 1
+
+
+@pytest.mark.long
+def test_slow_syncs_do_not_split_the_votes() -> None:
+    """With this seed, a replica campaigns right after it has granted a pre-vote."""
+    assert 0.5 < longest_wait_s(7, sync_s=0.008) <= 1
