@@ -40,7 +40,7 @@ clean: ## remove .venv and build
 
 ## Tests (ARGS go to pytest)
 
-# A third worker uses the time in which tests wait for clusters.
+# A third worker uses the time in which tests wait for clusters.  Long tests wait more, and get a spare worker (tests/scheduling.py).
 PYTEST := -m pytest --numprocesses 3
 # A test that hangs prints the stacks of its threads after so many seconds, and fails.
 TIME_LIMIT = -o faulthandler_exit_on_timeout=true -o faulthandler_timeout=$(1)
@@ -49,7 +49,7 @@ test: $(STAMP)-clients ## the quick tests
 	$(BIN)/python $(PYTEST) $(call TIME_LIMIT,300) -m "not long" $(ARGS)
 
 test-long: $(STAMP)-long ## the tests that make test leaves out
-	$(BIN)/python $(PYTEST) $(call TIME_LIMIT,1800) -m long $(ARGS)
+	$(BIN)/python $(PYTEST) --numprocesses 4 $(call TIME_LIMIT,1800) -m long $(ARGS)
 
 OLDEST := build/oldest
 oldest: $(STAMP)-uv $(STAMP)-clients ## the quick tests with the oldest version of each library that pyproject.toml allows

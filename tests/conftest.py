@@ -1,8 +1,4 @@
-"""Settings for all tests.  Hypothesis tries the same examples in every run; DSDB_EXPLORE=1 makes it search for new ones.
-
-`make test` starts several workers, which each take one test file after another, the longest first.  There are two exceptions.  Tests of
-simulators are distributed one by one.  All tests of real processes go to one worker, because they mostly wait and leave the CPU to others.
-"""
+"""Settings for all tests.  Hypothesis tries the same examples in every run; DSDB_EXPLORE=1 makes it search for new ones."""
 
 import fcntl
 import gc
@@ -24,6 +20,7 @@ from hypothesis.internal.conjecture import providers
 from dsdb.env import huge_pages
 from dsdb.env.poller import install_poller
 from tests import forked, kept_databases
+from tests.scheduling import PROCESSES, SIMULATORS, SPARE, SPARE_NICENESS, Scheduling
 
 # Without this, the client of S3 would ask a cloud's metadata service for its region and keys.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
@@ -48,11 +45,6 @@ if not os.environ.get("DSDB_EXPLORE"):
 
 STOP_S = 30.0
 """Time for an embedded node to stop on a busy machine."""
-PROCESSES = "tests/cluster/"
-"""Tests of real processes."""
-SIMULATORS = "tests/sim/"
-MANY_SEEDS = (SIMULATORS, "tests/storage/columnar/test_columnar_model.py")
-"""Workers share the tests of these files."""
 FIRST = (
     *(PROCESSES, "tests/released/", SIMULATORS, "tests/migrate/", "tests/applications/", "tests/lives/", "tests/differential/"),
     *("tests/test_house.py", "tests/sql/"),
@@ -156,17 +148,12 @@ def pytest_collection_finish() -> None:
     """Hide the 600,000 objects of modules and tests from the garbage collector, which needs half a second to visit them."""
     gc.collect()
     gc.freeze()
+    # Not earlier, because all workers wait until the last has collected the tests.
+    if os.environ.get("PYTEST_XDIST_WORKER") == SPARE:
+        os.nice(SPARE_NICENESS)
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> object:
-    from xdist.scheduler import LoadFileScheduling
-
-    class Scheduling(LoadFileScheduling):
-        def _split_scope(self, nodeid: str) -> str:
-            if nodeid.startswith(MANY_SEEDS):
-                return nodeid
-            return PROCESSES if nodeid.startswith(PROCESSES) else super()._split_scope(nodeid)
-
     config.option.loadscopereorder = False
     return Scheduling(config, log)
