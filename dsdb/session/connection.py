@@ -2,7 +2,7 @@
 
 A short statement costs only its read, its run and its send, without a new task or cancel scope, and the poller runs it directly
 (`dsdb.env.poller`).  Meanwhile no task reads the connection.
-If the statement still runs after `watch_seconds`, or streams its result, a watcher starts to read, so that a cancellation or the end
+If the statement still runs after `watch_seconds`, or awaits rows or credit, a watcher starts to read, so that a cancellation or the end
 of the connection is noticed:
 
     connection   ─ read ─ run 1 ─ send ─ read ─ run 2 ─────────────────────────── send ─ (waits for the watcher's message) ─ run 3 …
@@ -319,12 +319,12 @@ class ClientConnection(abc.ABC, Generic[Message]):
         if not will_notice and self._nursery is not None and self.session.running_s >= self._limits.watch_seconds:
             self._is_at_end |= self._cancel_abandoned()
 
-    def _watch(self) -> bool:
+    def _watch(self, awaits_client: bool = False) -> bool:
         if self._is_watching or self.is_reading_input or self._fault is not None or self._nursery is None:
             return self._is_watching
         if self._is_at_end or (self._link.watch is not None and self._link.watch.has_ended):
             self._is_at_end |= self._cancel_abandoned()
-        if self._is_at_end or self._link.is_silent() or self._is_inbox_full:
+        if self._is_at_end or (self._link.is_silent() and not awaits_client) or self._is_inbox_full:
             return self._link.watch is not None and self._link.is_silent()
         self._is_watching = True
         self._watcher_ended = trio.Event()

@@ -16,6 +16,7 @@ from dsdb.protocol.messages import (
     Bye,
     Cancel,
     ClientMessage,
+    Column,
     Complete,
     Credit,
     ErrorMessage,
@@ -27,14 +28,17 @@ from dsdb.protocol.messages import (
     Rows,
     Schema,
     ServerMessage,
+    TableEnd,
+    TableInput,
     Welcome,
     decode_server_message,
     encode_message,
 )
 from dsdb.session import SessionLimits, SessionServer
 from dsdb.session.accept import serve_client
+from dsdb.session.link import Link
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.sql_type import TEXT, TypeName
 
 HELLO = Hello(user="u", database="d")
 INT = bytes([TypeName.INT])
@@ -399,6 +403,25 @@ def test_a_stream_stays_within_its_credit() -> None:
         assert gateway.executor.streams_closed == 1
 
     run_with(test)
+
+
+@pytest.mark.parametrize("awaited", ["credit", "table"])
+def test_a_statement_gets_what_it_awaits_from_its_client_without_a_sweep(awaited: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    # As the poller reports when the statement begins to wait.
+    monkeypatch.setattr(Link, "is_silent", property(lambda _: lambda: True, lambda *_: None), raising=False)
+    tables = (TableInput(columns=(Column("a", TEXT),), number=0, name="t"),) if awaited == "table" else ()
+
+    async def test(gateway: Gateway) -> None:
+        client = await gateway.connect_tcp()
+        await client.open()
+        await client.say(Execute(stream=1, sql="batches 3 10000", credit_bytes=1 << 20 if tables else 1, tables=tables))
+        await trio.sleep(0.05)
+        await client.say(TableEnd(stream=1, table=0, rows=0) if tables else Credit(stream=1, credit_bytes=1 << 20))
+        while isinstance(message := await client.hear(), Schema | Batch):
+            pass
+        assert isinstance(message, Complete)
+
+    run_with(test, watch_seconds=2 * PATIENCE_S)
 
 
 def test_a_client_that_stops_reading_does_not_block_others() -> None:

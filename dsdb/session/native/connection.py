@@ -234,7 +234,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._input_reader = InputReader(message.tables, self._limits, allow)
         while self._inbox and isinstance(self._inbox[0], TableBatch | TableEnd):
             self._input_reader.put(self._inbox.popleft())  # type: ignore[arg-type]
-        self._watch()
+        self._watch(awaits_client=True)
 
     def _receive_input(self, message: TableBatch | TableEnd) -> None:
         """Keep input for its statement, running or waiting.  Drop it if the statement has ended."""
@@ -302,6 +302,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
     async def _send_batch(self, stream: int, parts: list[bytes | pa.Buffer]) -> None:
         size = sum(map(len, parts))
         while self._credit_bytes <= 0:
+            self._watch(awaits_client=True)
             self._credit_given = trio.Event()
             with spending(Purpose.CLIENT_WRITE):
                 await self._credit_given.wait()
