@@ -45,6 +45,15 @@ def test_commits_of_one_window_share_the_request_that_resolves_them() -> None:
     run(test)
 
 
+def test_a_stopping_node_waits_for_no_batch_to_fill() -> None:
+    async def test(world: World) -> None:
+        await commit(world, 3)
+        await world.gateway.cleaner.drain(WINDOW_S / 2)
+        assert world.left() == []
+
+    run(test)
+
+
 def test_a_transaction_that_meets_an_intent_starts_the_batch() -> None:
     async def test(world: World) -> None:
         world.cluster.resolver = world.gateway.resolver

@@ -144,10 +144,14 @@ class TxnCleaner:
                 self._nursery = None
 
     async def drain(self, timeout_s: float) -> None:
-        """Wait until all jobs have ended, for `timeout_s` at most."""
+        """Run all jobs now, because no more will join their batches.  Wait for their end, for `timeout_s` at most."""
         with trio.move_on_after(timeout_s):
-            while self._running or self._batches.waiting or self._removable or self._is_removing:  # noqa: ASYNC110 (once, at the end of a node)
-                await trio.sleep(0.01)
+            while self._running or self._batches.waiting or self._removable:
+                self._start(self._batches.take())
+                if self._running:
+                    await trio.sleep(0.01)
+                else:
+                    await self._remove_now(None)
 
     async def clean_up(self, job: CleanupJob) -> None:
         """Clean up in the background, or now if too many jobs run.  Does nothing unless `run` is active."""
@@ -298,27 +302,31 @@ class TxnCleaner:
         try:
             while self._removable:
                 await trio.sleep(REMOVE_INTERVAL_S)
-                records, self._removable = sorted(self._removable), []
-                await self._remove_now(records)
+                if self._removable:
+                    await self._remove_now(CLEANUP_WAIT_S)
         finally:
             self._is_removing = False
 
-    async def _remove_now(self, records: list[tuple[bytes, AttemptId]]) -> None:
+    async def _remove_now(self, wait_s: float | None) -> None:
+        records, self._removable = sorted(self._removable), []
         attempts: dict[bytes, list[AttemptId]] = {}
         for anchor, attempt in records:
             attempts.setdefault(anchor, []).append(attempt)
         sender = Sender.of(self._router, self._oracle)
+        self._running += 1
         try:
             await sender.send_by_range(
                 sorted(attempts),
                 self._router.group_keys_by_range,
                 lambda desc, anchors: RemoveRecordsRequest(
-                    desc.range_id, tuple([attempt for anchor in anchors for attempt in attempts[anchor]]), CLEANUP_WAIT_S
+                    desc.range_id, tuple([attempt for anchor in anchors for attempt in attempts[anchor]]), wait_s
                 ),
                 items_max=RESOLVE_KEYS_MAX,
             )
         except KvError as error:
             log.info("%d txn records are left to the janitor: %s", len(records), error)
+        finally:
+            self._running -= 1
 
 
 class _Ending:
