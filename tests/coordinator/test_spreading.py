@@ -194,6 +194,20 @@ def test_a_plan_that_relieves_only_the_least_busy_node_is_not_made(after: tuple[
     assert _is_worthwhile(dict(enumerate((1.56, 1.23, 0.64, 0.56))), dict(enumerate(after)), 0.065) == is_made
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "crossing", "is_made"),
+    [
+        ((1.71, 0.7, 0.59), (1.25, 1.3, 1.44), 0.11, False),  # the load without tenants of bench.scale_out would lose a tenth
+        ((1.71, 0.7, 0.59), (1.25, 1.3, 1.44), 0.0, True),
+        ((2.81, 0.6, 0.6, 0.75, 0.67, 0.57), (1.75, 1.49, 1.6, 1.52, 1.55, 1.58), 0.11, True),
+    ],
+)
+def test_a_plan_that_adds_work_and_divides_commits_must_gain_more(
+    before: tuple[float, ...], after: tuple[float, ...], crossing: float, is_made: bool
+) -> None:
+    assert _is_worthwhile(dict(enumerate(before)), dict(enumerate(after)), 0.025, (0.0, crossing)) == is_made
+
+
 def test_a_node_with_a_little_too_much_gives_slices_away_and_keeps_the_rest() -> None:
     world = World(bounds=[key(STOCK, 200), key(STOCK, 400)])
     world.lead(1, 2, 3)
@@ -215,12 +229,9 @@ def test_the_search_does_not_end_in_a_layout_that_only_moves_the_load() -> None:
 
 
 def test_nodes_on_one_machine_get_more_messages_only_if_it_has_cores_for_them() -> None:
-    def draw(chance: random.Random) -> list[Access]:
-        return use(chance, key(ITEM, chance.randrange(9999)), key(ITEM, chance.randrange(9999)))
-
-    assert World().plan(draw, cores=3.0) is not None
-    for cores in (1.0, 1.9):  # they are full already, or would be
-        assert (world := World()).plan(draw, cores=cores) is None
+    assert World().plan(order, cores=3.0) is not None
+    for cores in (1.0, 2.5):  # they are full already, or would be
+        assert (world := World()).plan(order, cores=cores) is None
         assert "would lack cores" in world.refusal
 
 

@@ -43,8 +43,11 @@ PRICED_RANGES = 4
 """A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
 LESSER_MARGIN = 0.2
 """The margin of a plan that relieves only other nodes than the busiest."""
-ADDED_WORK_PART, ADDED_MARGIN_MAX = 0.15, 0.1
-"""A plan must also gain this part of the work that it adds, up to the usual error of the model.  The cuts of a bad plan would stay."""
+ADDED_WORK_PART, DIVIDED_FACTOR, ADDED_MARGIN_MAX = 0.15, 1.4, 0.16
+"""A plan must also gain a part of the work that it adds, and a multiple of the part of transactions whose commits it divides, up to the
+usual error of the model.  The cuts of a bad plan would stay."""
+CORES_PART = 0.9
+"""A plan may fill this part of the cores that nodes share."""
 CROSSING_PRICE = 0.3
 """A plan's score is higher by this part if all transactions commit on several nodes."""
 CROSSING_MARGIN = 0.5
@@ -85,7 +88,7 @@ class SpreadInput(msgspec.Struct, frozen=True, kw_only=True):
 
     def load_max(self, stores: tuple[StoreId, ...]) -> float:
         """Return the load of some stores at which each of their shared cores is about as busy as the busiest node is now."""
-        return (1 - ADDED_MARGIN_MAX) * max(self.loads.values()) * self.cores.get(stores, math.inf)
+        return CORES_PART * max(self.loads.values()) * self.cores.get(stores, math.inf)
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
@@ -156,12 +159,17 @@ def _search_after(situation: SpreadInput, forecast: "_Forecast", cuts: Sequence[
     return _Search(situation, forecast, layout, workload)
 
 
-def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float, surcharge: float = 0.0) -> bool:
+def _is_worthwhile(
+    before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float, crossing: Sequence[float] = (0, 0)
+) -> bool:
+    """Say whether a plan gains enough.  crossing: `Workload.crossing` before and after."""
     added = max(sum(after.values()) / sum(before.values()) - 1, 0.0)
+    surcharge = min(max(ADDED_WORK_PART * added, DIVIDED_FACTOR * (crossing[1] - crossing[0])), ADDED_MARGIN_MAX)
+    surcharge += CROSSING_MARGIN * max(crossing[1] ** 3 - crossing[0] ** 3, 0.0)
     rise_max = margin / 2
     # The least busy node is left out: to relieve it alone only gathers the load on the others.
     for old, new in zip(sorted(before.values(), reverse=True)[:-1], sorted(after.values(), reverse=True)):
-        if old - new >= (margin + surcharge + min(ADDED_WORK_PART * added, ADDED_MARGIN_MAX)) * max(old, 1.0):
+        if old - new >= (margin + surcharge) * max(old, 1.0):
             return True
         if new - old > rise_max:
             break
@@ -359,7 +367,7 @@ class _Search:
             return f"{divided}, and many already wait for one row or conflict"
         if self._leaves_oracle():
             return "most of the load would only move to one other node"
-        if _is_worthwhile(forecast.measured, loads, self._situation.margin, CROSSING_MARGIN * max(crossing**3 - forecast.crossing**3, 0)):
+        if _is_worthwhile(forecast.measured, loads, self._situation.margin, (forecast.crossing, crossing)):
             return NO_CORES if _fills_cores(self._situation, loads) else ""
         left = f"the best one leaves the busiest node {100 * max(loads.values()) / max(forecast.measured.values()):.0f} % of its load"
         return "no split would lower the load of its node enough" + f": {left}, and {divided}" * bool(splits)
