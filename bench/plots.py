@@ -12,6 +12,8 @@ from bench.table import CLUSTER_RATE, LATENCY, PLOTS, SCALE_OUT, Figure, number_
 
 STYLE = {"svg.fonttype": "none", "svg.hashsalt": "dsdb", "axes.spines.top": False, "axes.spines.right": False}
 """Text stays text, and the same figures give the same file."""
+TIMES = (1, 2, 3, 5, 10, 20, 30)
+"""The ticks of rates."""
 
 
 def rate_against_nodes(axes: Axes, figures: Mapping[str, Figure]) -> None:
@@ -20,12 +22,13 @@ def rate_against_nodes(axes: Axes, figures: Mapping[str, Figure]) -> None:
         if found := CLUSTER_RATE.fullmatch(name):
             loads.setdefault(found[2], {1: 1.0})[int(found[1])] = number_in(figure.value)
     sizes = sorted({nodes for rates in loads.values() for nodes in rates})
-    axes.plot(sizes, sizes, ":", color="black", label="in proportion to the nodes")
+    axes.loglog(sizes, sizes, ":", color="black", label="in proportion to the nodes")
     for load, rates in loads.items():
         axes.plot(*zip(*sorted(rates.items())), "o--", markerfacecolor="white", label=load)
-    axes.set(title="Rate with a virtual processor for each node", xticks=sizes, ylim=(0, None))
+    axes.set(title="Rate with a virtual processor for each node", xticks=sizes, xticklabels=sizes, yticks=TIMES, yticklabels=TIMES)
+    axes.minorticks_off()
     axes.set(xlabel="nodes", ylabel="rate ÷ that of one node")
-    axes.figure.legend(frameon=False, loc="outside lower center", ncols=3, fontsize="small")
+    axes.figure.legend(frameon=False, loc="outside lower center", ncols=2, fontsize="small")
 
 
 def latency_against_rows(axes: Axes, figures: Mapping[str, Figure]) -> None:

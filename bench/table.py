@@ -166,7 +166,7 @@ def readme_with(text: str, figures: dict[str, Figure]) -> str:
         if found := CLUSTER_RATE.fullmatch(name):
             rates.setdefault(int(found[1]), []).append(number_in(one.value))
     spans = {nodes: " to ".join(f"{rate:.1f}" for rate in sorted({min(found), max(found)})) for nodes, found in sorted(rates.items())}
-    served = " and ".join(f"{span} times on {nodes} nodes" for nodes, span in spans.items())
+    served = " and ".join(f"{span} times on {nodes} nodes" for nodes, span in spans.items()).replace(" and ", ", ", len(spans) - 2)
     growth = f"On [virtual processors](docs/benchmarks.md#more-nodes), one for each node, the rate of one node grows {served}."
     return with_table(text, f"{markdown({label: as_speed(figures[name]) for name, label in HEADLINES.items()})}\n\n{growth}")
 

@@ -83,9 +83,12 @@ def report(experiment: Experiment, lone: Result | None, against: str | None, fun
             compared = f"{result.rate:,.0f}/s against {other.rate:,.0f}/s"
             keep(f"{title}, beside version 0.5", f"{result.rate / other.rate:.2f}× its rate", compared)
         if is_kept and lone is not None and not against:
-            after = f", after a warm-up of {experiment.warm_up} s" * (experiment.warm_up < USUAL.warm_up)
-            keep(title, f"{result.rate / lone.rate:.1f}× one node", f"{result.rate:,.0f}/s against {lone.rate:,.0f}/s{after}")
+            keep(title, f"{result.rate / lone.rate:.1f}× one node", f"{result.rate:,.0f}/s against {lone.rate:,.0f}/s{_after(experiment)}")
     return results[0]
+
+
+def _after(experiment: Experiment) -> str:
+    return f", after a warm-up of {experiment.warm_up} s" * (experiment.warm_up != USUAL.warm_up)
 
 
 def compare_layouts(experiments: list[Experiment]) -> None:
@@ -98,10 +101,12 @@ def compare_layouts(experiments: list[Experiment]) -> None:
         click.echo(f"{experiment.chosen_load().name}: {own.rate:,.0f}/s, {ratios[-1][0]:.2f}× by hand, {ratios[-1][1]:.2f}× no splits")
         click.echo(f"  layout        {own.layout}")
     of_by_hand, of_unsplit = (sorted(column) for column in zip(*ratios))
-    if experiments == [Experiment(load=seed, nodes=experiments[0].nodes) for seed in GENERATED]:
+    first = experiments[0]
+    if experiments == [Experiment(load=seed, nodes=first.nodes, warm_up=first.warm_up or USUAL.warm_up) for seed in GENERATED]:
         for other, found in (("a layout by hand", of_by_hand), ("no splits", of_unsplit)):
-            name = f"ten generated loads on {experiments[0].nodes} virtual nodes, against {other}"
-            keep(name, f"{statistics.median(found):.2f}× in the median", f"from {found[0]:.2f}× and {found[1]:.2f}× to {found[-1]:.2f}×")
+            name = f"ten generated loads on {first.nodes} virtual nodes, against {other}"
+            ends = f"lowest {found[0]:.2f}× and {found[1]:.2f}×, highest {found[-1]:.2f}×"
+            keep(name, f"{statistics.median(found):.2f}× in the median", ends + _after(first))
     if of_by_hand[len(ratios) // 10] < BY_HAND_LEAST or of_unsplit[0] < UNSPLIT_LEAST:
         raise RuntimeError(f"missed the goal: {BY_HAND_LEAST}× by hand on nine of ten loads, and {UNSPLIT_LEAST}× no splits on all")
 
