@@ -66,9 +66,9 @@ STEPS = (
     Step("no-tenants", "bench.scale_out --load e", 2),
     Step("gateway", "bench.scale_out --load f --nodes 1 --nodes 3", 1),
     Step("by-hand", "bench.scale_out --load d --load e --by-hand", 4),
-    Step("layouts", "bench.scale_out --layouts", 12, has_goals=True),
+    Step("layouts", "bench.scale_out --layouts", 2, has_goals=True),
     Step("slowed", "bench.scale_out --load e --by-hand --real", 2),
-    Step("slowed-0.5", "bench.scale_out --load e --by-hand --real --nodes 6 --against bc673a44", 3),
+    Step("slowed-0.5", "bench.scale_out --load e --by-hand --real --nodes 6 --against bc673a44", 1),
     Step("regions", "bench.scale_out --regions", 1, has_goals=True),
 )
 
