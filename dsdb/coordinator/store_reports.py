@@ -50,6 +50,8 @@ RETRY_S = 1.0
 """Time between two requests to a store that does not answer."""
 RELIABLE_AFTER_S = 60.0
 """A store is reliable after being healthy for this long, for `dead_after_s`, or for half the cluster's age, whichever is shortest."""
+PINNED_S = 600.0
+"""A group stays where a plan put it for this long after its load has ended."""
 NEWCOMER_S = 600.0
 """A store is a newcomer until it has been healthy for this long, or for half the cluster's age, whichever is shorter."""
 
@@ -64,6 +66,7 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     issued: the newest timestamp.  A store that shares no range with others hears of none otherwise, and could close none.
     samples_per_s: how many transactions the node should sample.  held: those of `ClusterView.held` that the store leads.
     homes: likewise, if they have changed.  The node only keeps them for the next coordinator.
+    pinned: all of `ClusterView.pinned`, in the same way.  Every node keeps them, because their leaseholder may fail with the coordinator.
     """
 
     life: int
@@ -76,6 +79,7 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     samples_per_s: float = 0.0
     held: tuple[RangeId, ...] = ()
     homes: dict[RangeId, tuple[StoreId, ...]] | None = None
+    pinned: tuple[RangeId, ...] | None = None
 
 
 class ReportReply(msgspec.Struct, frozen=True, array_like=True):
@@ -90,7 +94,8 @@ class ReportReply(msgspec.Struct, frozen=True, array_like=True):
     detours: tuple[NodeId, ...] = ()
     """The nodes that this one reaches only through a third."""
     homes: dict[RangeId, tuple[StoreId, ...]] = {}
-    """For a new coordinator: those from the last one."""
+    pinned: tuple[RangeId, ...] = ()
+    """Both for a new coordinator: those from the last one."""
 
 
 REPORT: Method[ReportRequest, ReportReply] = Method(44, "report", MethodKind.CALL, ReportRequest, ReportReply)
@@ -138,7 +143,8 @@ class _Tracker:
         self.capacity_bytes = 0
         self.detours: tuple[NodeId, ...] = ()
         self.homes: dict[RangeId, tuple[StoreId, ...]] = {}
-        """Those that its node keeps."""
+        self.pinned: set[RangeId] = set()
+        """Both as its node keeps them."""
         self.disk: DiskUse | None = None
         self.up_to_date: dict[StoreId, int] | None = None
         """`StoreReport.up_to_date` of the last report."""
@@ -280,7 +286,10 @@ class ReportCollector:
                 request = ReportRequest(
                     tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range, issued, self.samples_per_s, held, news
                 )
+                if self.view.pinned.keys() != tracker.pinned:
+                    request = msgspec.structs.replace(request, pinned=tuple(sorted(self.view.pinned)))
                 reply = await self._ask(member.node_id, request, ANSWER_S)
+                self._note_pinned(tracker, request, reply)
                 tracker.homes = homes if reply.report.life == tracker.life else reply.homes
                 self.view.homes |= reply.homes
                 self.view.held.update(reply.homes)
@@ -300,6 +309,13 @@ class ReportCollector:
             return
         tracker.is_complete = True
         tracker.answered_ask_at = tracker.asked_at
+
+    def _note_pinned(self, tracker: _Tracker, request: ReportRequest, reply: ReportReply) -> None:
+        if reply.report.life != tracker.life:
+            tracker.pinned = set(reply.pinned)
+            self.view.set_pinned(dict.fromkeys(reply.pinned, self._clock.now() + PINNED_S) | self.view.pinned)
+        elif request.pinned is not None:
+            tracker.pinned = set(request.pinned)
 
     def _note_usage(self, store_id: StoreId, usage: NodeUsage | None) -> None:
         if usage is None:

@@ -1,5 +1,6 @@
 """Whole nodes with default settings: a load spreads in groups, and groups stay together."""
 
+import math
 import random
 
 import pytest
@@ -9,7 +10,7 @@ from bench.scale_out import tenants
 from bench.scale_out.load import Load, Transaction
 from dsdb.coordinator.desired_state import write_node_state
 from dsdb.coordinator.load.balancer import MEASURE_MAX_S
-from dsdb.coordinator.view import NodeState
+from dsdb.coordinator.view import NodeState, Site
 from dsdb.kv.ids import NodeId
 from dsdb.sql.errors import ObjectNotInStateError
 from tests.node.hosts import Hosts, simulate, until
@@ -112,6 +113,24 @@ def test_groups_stay_together_through_a_new_index_and_the_death_of_the_coordinat
         cluster.kill(1)
         await cluster.wait_together(groups=3, ranges=4)
         assert set(cluster.sites()) == groups
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_balancing_by_numbers_does_not_undo_the_plan_of_a_dead_coordinator() -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = BusyCluster(hosts)
+        await cluster.add_nodes(3)
+        await cluster.execute("CREATE TABLE t (k int PRIMARY KEY)", "ALTER TABLE t SPLIT AT VALUES (1), (2), (3)")
+        await trio.sleep(5)
+        placed = sorted(cluster.view.ranges)[1:]
+        cluster.view.targets = dict.fromkeys(placed, (Site(2, (1, 2, 3)), "a plan"))
+        cluster.view.set_pinned(dict.fromkeys(placed, math.inf))
+        await trio.sleep(5)
+        cluster.kill(1)
+        await trio.sleep(15)
+        assert {cluster.view.ranges[range_id].leaseholder for range_id in placed} == {2}
 
     simulate(body)
 

@@ -8,7 +8,8 @@
 Invariants:
 - One plan is carried out at a time, and the next one rests on measurements from after its last move.
 - Each plan in a row needs a longer measurement and a larger gain.  So a steady load soon causes no moves.
-- Balancing by numbers leaves the heavy groups of a busy cluster alone, so the two never undo each other's moves.
+- Balancing by numbers leaves the heavy groups of a busy cluster alone, so the two never undo each other's moves.  Neither a new
+  coordinator nor a short silence of stores changes that.
 - Nothing is stored.  If the coordinator changes within a plan, the next one completes the cuts, and groups follow their heads.
 """
 
@@ -32,7 +33,7 @@ from dsdb.coordinator.load.layout import Layout, current_layout
 from dsdb.coordinator.load.spreading import SPLITS_MAX, Spread, SpreadInput, heavy_groups, plan_spread, present_sites
 from dsdb.coordinator.load.usage import NodeLoad, SampledTxn, is_one_session, shared_cores
 from dsdb.coordinator.plan_context import PlanContext, Settings
-from dsdb.coordinator.store_reports import ReportCollector
+from dsdb.coordinator.store_reports import PINNED_S, ReportCollector
 from dsdb.coordinator.view import RangeView, Site, site_of
 from dsdb.env import Clock
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
@@ -85,8 +86,6 @@ FRESH_S = 25.0
 """A review looks at the samples of this time."""
 SETTLED_REVIEW_S = 29.0
 """The same time while load, bounds and catalogue stay as they are."""
-PINNED_S = 600.0
-"""A group stays where a plan put it for this long after its load has ended."""
 HOME_S = 3600.0
 """A group keeps its home for this long after its load has ended."""
 LOOKUP_S, FOLLOW_S = 120.0, 30.0
@@ -178,7 +177,7 @@ class LoadBalancer:
         self._cpu_percents: dict[RangeId, float] = {}
         self._obstacles: dict[RangeId, str] = {}
         """Both from the last review, for `range_notes`."""
-        self._reviewed_at = self._moved_at = clock.now()
+        self._began_at = self._reviewed_at = self._moved_at = clock.now()
         self._busy_at = self._retry_at = -math.inf
         """When a node was last busy, and when to try again after no plan was found."""
         self._refusal = ""
@@ -233,7 +232,8 @@ class LoadBalancer:
             (store_id, store.is_reliable, store.is_newcomer) for store_id, store in sorted(view.stores.items()) if store.takes_replicas
         ]
         if stores != self._stores:
-            if len(stores) > len(self._stores) and not self.is_busy:
+            is_idle = now - self._busy_at >= PAUSE_S and now - self._began_at >= MEASURE_S
+            if len(stores) > len(self._stores) and is_idle:
                 view.set_pinned({})  # no plan would give the new store anything
             if len(stores) != len(self._stores):
                 self._trial, self._hops_bar = None, _Bar()

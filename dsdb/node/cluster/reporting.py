@@ -29,7 +29,8 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
     measure_disk: Callable[[int], tuple[int, DiskUse | None]]
     on_state: Callable[[NodeState], None]
     homes: dict[RangeId, tuple[StoreId, ...]] = {}
-    """As in `ReportRequest`."""
+    pinned: list[RangeId] = []
+    """Both as in `ReportRequest`."""
 
     async def ask(self, node_id: NodeId, request: ReportRequest, timeout_s: float) -> ReportReply:
         """Ask a node for its report.  Raises RpcError."""
@@ -56,5 +57,8 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
         if request.homes is not None:
             self.homes.clear()
             self.homes.update(request.homes)
-        homes = dict(self.homes) if is_first else {}
-        return ReportReply(report, *self.measure_disk(self.store.reports.size_bytes), usage, tuple(sorted(self.peers.detours())), homes)
+        if request.pinned is not None:
+            self.pinned[:] = request.pinned
+        homes, pinned = dict(self.homes) if is_first else {}, tuple(self.pinned) if is_first else ()
+        detours = tuple(sorted(self.peers.detours()))
+        return ReportReply(report, *self.measure_disk(self.store.reports.size_bytes), usage, detours, homes, pinned)
