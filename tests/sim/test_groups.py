@@ -154,6 +154,18 @@ def test_idle_ranges_of_groups_merge_only_after_their_tables_are_no_longer_used(
     simulate(body)
 
 
+def test_the_event_of_a_split_names_its_table_and_row() -> None:
+    async def body(hosts: Hosts) -> None:
+        cluster = BusyCluster(hosts)
+        await cluster.add_nodes(1)
+        await cluster.execute("CREATE TABLE t (k int PRIMARY KEY, v text)", "ALTER TABLE t CONFIGURE RANGES (max_bytes = 65536)")
+        await cluster.execute("INSERT INTO t SELECT n, repeat(md5(n::text), 10) FROM generate_series(1, 300) n")
+        await trio.sleep(15)
+        assert await cluster.execute("SELECT 1 FROM system.events WHERE what ~ 'split by size at /table/t/1/[0-9]+: it has'")
+
+    simulate(body)
+
+
 def test_unsplit_joins_groups_and_refuses_a_large_range(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, 3, tenants.in_keys(6))

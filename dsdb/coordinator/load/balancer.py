@@ -525,6 +525,8 @@ class LoadBalancer:
     async def _carry_out(self, spread: Spread, shares: Mapping[StoreId, float]) -> None:
         view, relieved = self._view, max(shares, key=lambda store_id: shares[store_id] - spread.loads[store_id])
         reason = f"store {relieved} uses {shares[relieved]:.2f} times the mean processor time and should use {spread.loads[relieved]:.2f}"
+        if (saved := 1 - sum(spread.loads.values()) / len(shares)) > ADDED_LEAST:
+            reason = f"fewer messages between nodes should save {100 * saved:.0f} % of their processor time"
         self._restart_measurement()
         layout = await (self._cut(spread.keys, f"{spread.way}: {reason}") if spread.keys else self.regroup(is_forced=True))
         if layout is not None:

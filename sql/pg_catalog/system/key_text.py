@@ -1,5 +1,6 @@
 """Makes keys and range bounds readable, with the names of their tables."""
 
+import re
 from bisect import bisect_left, bisect_right
 
 from dsdb.sql.catalog.catalog import Catalog
@@ -40,6 +41,12 @@ def bound_text(key: bytes, viewer: Viewer) -> str:
     except KeyFormatError:
         return f"{text}/{key[offset:].hex()}"
     return "/".join([text, *values])
+
+
+def event_text(what: str, viewer: Viewer) -> str:
+    """Return the text of an event, with the key of a split in the form of `bound_text`."""
+    split = re.match(r"range \d+: split (?:by \w+ )?at ((?:[0-9a-f]{2})+):", what)
+    return what if split is None else what[: split.start(1)] + bound_text(bytes.fromhex(split[1]), viewer) + what[split.end(1) :]
 
 
 def _table_bound_text(key: bytes, catalog: Catalog) -> str:

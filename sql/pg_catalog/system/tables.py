@@ -23,7 +23,7 @@ from dsdb.sql.catalog.virtual.system_definitions import TIME_COLUMNS
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
 from dsdb.sql.pg_catalog.postgres.subscription_rows import lsn_or_null
 from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
-from dsdb.sql.pg_catalog.system.key_text import TableNames, bound_text
+from dsdb.sql.pg_catalog.system.key_text import TableNames, bound_text, event_text
 from dsdb.sql.pg_catalog.system.placements import placement_rows, range_settings_rows, survival_rows
 from dsdb.sql.pg_catalog.system.statistics import statistics_rows
 from dsdb.sql.ports.cluster import NO_NOTE, RangeInfo, process_id
@@ -341,10 +341,18 @@ async def _audit(execution: Execution) -> list[Row]:
 
 
 async def _events(execution: Execution) -> list[Row]:
-    events, sees_all = await execution.services.cluster.events(), Viewer(execution).sees_all
+    events, viewer = await execution.services.cluster.events(), Viewer(execution)
     # Reasons for splits contain keys.
     return [
-        (event.event_id, event.at_us, event.kind, event.range_id, event.what if sees_all else HIDDEN, event.is_done) for event in events
+        (
+            event.event_id,
+            event.at_us,
+            event.kind,
+            event.range_id,
+            event_text(event.what, viewer) if viewer.sees_all else HIDDEN,
+            event.is_done,
+        )
+        for event in events
     ]
 
 
