@@ -64,6 +64,7 @@ STEPS = (
     Step("django", "bench.scale_out --load c", 2),
     Step("tpcc-nodes", "bench.scale_out --load d --routed", 4),
     Step("no-tenants", "bench.scale_out --load e", 2),
+    Step("thirty", "bench.scale_out --load e --nodes 1 --nodes 30 --warm-up 20 --transactions 4000", 1),
     Step("gateway", "bench.scale_out --load f --nodes 1 --nodes 3", 1),
     Step("by-hand", "bench.scale_out --load d --load e --by-hand", 4),
     Step("layouts", "bench.scale_out --layouts", 2, has_goals=True),
