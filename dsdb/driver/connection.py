@@ -34,7 +34,7 @@ from dsdb.driver import results
 from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.failover.restoring import held_by, restore, setting_statements, state_lost
-from dsdb.driver.frames.adbc import AdbcConnection
+from dsdb.driver.frames.adbc import TO_SQL_HINT, AdbcConnection, FramesConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Backoff, Io, is_overload
@@ -180,6 +180,11 @@ class Connection(ConnectionExtensions, Notifications):
     def adbc(self) -> AdbcConnection:
         """This connection in ADBC's form, with which pandas' `read_sql` and `to_sql` exchange Arrow tables."""
         return AdbcConnection(self)
+
+    @property
+    def frames(self) -> AdbcConnection:
+        """Like `adbc`, but `read_sql` gets types that compute, and `to_sql` leaves the commit to you."""
+        return FramesConnection(self)
 
     @property
     def is_embedded(self) -> bool:
@@ -609,6 +614,8 @@ class Connection(ConnectionExtensions, Notifications):
         """Keep an error for `commit`, unless it only says that the transaction had failed before."""
         if self._has_failed_over and error.sqlstate == "55000" and error.message.startswith(("currval", "lastval")):
             error.detail = "An earlier session of this connection was lost, and with it the values of currval and lastval."
+        if error.sqlstate == "42P01" and '"sqlite_master"' in error.message:
+            error.hint = TO_SQL_HINT
         self.was_refused |= is_overload(error)
         self._failure = self._failure if error.sqlstate == "25P02" else copy.copy(error)
         return error

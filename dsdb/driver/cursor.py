@@ -2,6 +2,8 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import islice
 from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
 
@@ -24,11 +26,13 @@ from dsdb.sql.types.sql_type import SqlType
 with deferrable_imports():
     import html
 
+    from dsdb.driver.frames.natural_frames import to_pandas, to_polars
+    from dsdb.driver.frames.natural_types import natural_stream, natural_table
     from dsdb.files.client_columns import for_clients
 
 if TYPE_CHECKING:
     import pandas as pd
-    import polars as pl
+    import polars
     import pyarrow as pa
 
 T = TypeVar("T")
@@ -281,6 +285,49 @@ class Cursor:
 
     # Arrow
 
+    def df(self, *, exact: bool = False) -> "pd.DataFrame":
+        """Return the remaining rows as a pandas frame with types that compute: integers, floats, datetimes, timedeltas, categories.
+
+        exact: raise DataError if a number has more digits than its float, or an interval has months, which otherwise count 30 days.
+        """
+        columns = self._check_has_rows().shape.columns
+        return self._fetch_received(
+            lambda schema, rows: to_pandas(natural_table(columns, schema, rows, exact=exact, for_pandas=True), columns)
+        )
+
+    def pl(self, *, exact: bool = False) -> "polars.DataFrame":
+        """Return the remaining rows as a Polars frame with types that compute.  exact: as for `df`."""
+        columns = self._check_has_rows().shape.columns
+        return self._fetch_received(lambda schema, rows: to_polars(natural_table(columns, schema, rows, exact=exact), columns))
+
+    def arrow(self, *, exact: bool = False) -> "pa.Table":
+        """Return the remaining rows as an Arrow table with types that compute.  exact: as for `df`."""
+        return self._fetch_received(partial(natural_table, self._check_has_rows().shape.columns, exact=exact))
+
+    def arrow_for_pandas(self) -> "pa.Table":
+        """Return the remaining rows as the Arrow table from which `read_sql` makes a frame."""
+        return self._fetch_received(partial(natural_table, self._check_has_rows().shape.columns, for_pandas=True))
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        """Stream the remaining rows to another library, with the types of `arrow`."""
+        import pyarrow as pa
+
+        result = self._check_has_rows()
+
+        # Only reading fetches rows, because DuckDB opens a first stream just for its schema.
+        def batches() -> "Iterator[pa.RecordBatch]":
+            if self._result is not result:
+                raise InterfaceError("the cursor has left the result of this stream", hint="Use another cursor for other statements.")
+            yield from natural_stream(result.shape.columns, *self._take_batches())[1]
+
+        schema, _ = natural_stream(result.shape.columns, *self._peek_batch(result))
+        return pa.RecordBatchReader.from_batches(schema, batches()).__arrow_c_stream__(requested_schema)
+
+    @property
+    def is_streaming(self) -> bool:
+        """Whether rows of the result have yet to come from the node."""
+        return type(self._result) is Streamed and not self._result.is_ended
+
     def fetch_record_batch(self) -> "pa.RecordBatchReader":
         """Return the remaining rows as an Arrow RecordBatchReader, which receives the batches while you read it."""
         import pyarrow as pa
@@ -298,9 +345,9 @@ class Cursor:
     def fetch_df(self) -> "pd.DataFrame":
         """Return the remaining rows as a pandas data frame.  `help(dsdb.driver.frames.data_frames)` lists the column types."""
         shape = self._check_has_rows().shape
-        return self._fetch_whole(lambda table: pandas_frame(table, shape), keeps_texts=True)
+        return self._fetch_whole(lambda table: pandas_frame(table, shape.columns), keeps_texts=True)
 
-    def fetch_polars(self) -> "pl.DataFrame":
+    def fetch_polars(self) -> "polars.DataFrame":
         """Return the remaining rows as a Polars data frame."""
         return self._fetch_whole(polars_frame)
 
@@ -315,6 +362,8 @@ class Cursor:
         temporary: bool = False,
         primary_key: Sequence[str] = (),
         index: bool | None = None,
+        keep_types: bool = False,
+        truncate_nanoseconds: bool = False,
     ) -> int:
         """Insert many rows into a table, all or none.  Returns their number.
 
@@ -324,6 +373,8 @@ class Cursor:
         primary_key: one or several column names for a new table.  Without it the table gets a hidden key.
         db_schema_name: the table's schema, if it is not the first of the search path.  temporary: the table ends with the session.
         index: whether the index of a pandas frame becomes columns.  By default it does not, with a warning unless it only numbers rows.
+        keep_types: a new table gets enums, composite types and domains from which `df`, `pl` and `arrow` restore the types of the data,
+        and an index with data becomes columns.  truncate_nanoseconds: round times down to microseconds instead of refusing them.
 
         Columns are matched by name.  Without autocommit, call `commit` afterwards.  Raises IntegrityError, DataError and others.
         """
@@ -338,6 +389,8 @@ class Cursor:
             temporary=temporary,
             primary_key=primary_key,
             index=index,
+            keep_types=keep_types,
+            truncate_nanoseconds=truncate_nanoseconds,
         )
         return self._row_count
 
@@ -478,15 +531,22 @@ class Cursor:
             raise
 
     def _fetch_whole(self, convert: "Callable[[pa.Table], T]", *, keeps_texts: bool = False) -> T:
-        """Convert the remaining rows, with types that hold them all.  If that fails, they can still be fetched in another way."""
+        """Convert the remaining rows, with types that hold them all."""
         import pyarrow as pa
 
-        columns, position = self._check_has_rows().shape.columns, (self._at, self._is_unloaded)
+        def converted(schema: "pa.Schema", received: "list[pa.RecordBatch]") -> T:
+            schema, batches = for_clients(self._check_has_rows().shape.columns, schema, received, keeps_texts=keeps_texts)
+            return convert(pa.Table.from_batches(batches, schema))
+
+        return self._fetch_received(converted)
+
+    def _fetch_received(self, convert: "Callable[[pa.Schema, list[pa.RecordBatch]], T]") -> T:
+        """Convert the remaining rows from the types of the wire.  If that fails, they can still be fetched in another way."""
+        position = self._at, self._is_unloaded
         schema, stream = self._take_batches()
         received = list(stream)
         try:
-            schema, batches = for_clients(columns, schema, received, keeps_texts=keeps_texts)
-            return convert(pa.Table.from_batches(batches, schema))
+            return convert(schema, received)
         except BaseException:
             self._at, self._is_unloaded = position
             self._put_back(received)
@@ -506,6 +566,14 @@ class Cursor:
         self._at = len(result.rows)
         self._is_unloaded = False
         return batch.schema, iter([batch])
+
+    def _peek_batch(self, result: Inline | Streamed) -> "tuple[pa.Schema, list[pa.RecordBatch]]":
+        """Return the next batch, if there is one, without fetching it."""
+        if isinstance(result, Inline):
+            batch = inline_batch(result, self._at)
+            return batch.schema, [batch]
+        self._put_back(first := list(islice(self._batches_left(result), 1)))
+        return result.schema, first
 
     def _put_back(self, batches: "Sequence[pa.RecordBatch]") -> None:
         self._unread = deque([*batches, *(self._unread or ())])

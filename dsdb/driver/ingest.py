@@ -20,6 +20,7 @@ from dsdb.errors import DatabaseError, NotSupportedError, OperationalError, Prog
 from dsdb.large_imports import deferrable_imports
 
 with deferrable_imports():
+    from dsdb.driver.frames.kept_types import KeptTypes
     from dsdb.files import text_rows
 
 if TYPE_CHECKING:
@@ -72,6 +73,8 @@ def ingest(
     temporary: bool = False,
     primary_key: Sequence[str] = (),
     index: bool | None = None,
+    keep_types: bool = False,
+    truncate_nanoseconds: bool = False,
     progress: Callable[[int], None] | None = None,
 ) -> int:
     """Insert rows into a table, as `Cursor.adbc_ingest` describes.  progress: called with the number of rows sent so far."""
@@ -87,14 +90,18 @@ def ingest(
         raise ProgrammingError("a table that is there has its primary key", hint="Leave primary_key out.")
     key = (primary_key,) if isinstance(primary_key, str) else tuple(primary_key)
     schema = "pg_temp" if temporary else db_schema_name
-    table = quoted(table_name) if schema is None else f"{quoted(schema)}.{quoted(table_name)}"
-    source = data if isinstance(data, text_rows.GuessedSource) else TableSource(data, what="what is ingested", index=index)
+    qualifier = "" if schema is None else f"{quoted(schema)}."
+    table, source, kept = qualifier + quoted(table_name), data, None
+    if not isinstance(data, text_rows.GuessedSource):
+        source = TableSource(data, what="what is ingested", index=index, keep_types=keep_types, truncate_nanoseconds=truncate_nanoseconds)
+        if keep_types and mode not in _OF_EXISTING:
+            kept = KeptTypes(data, source.arrow_schema, source.table, qualifier)
     retries = Retries(ATTEMPTS_MAX, _PAUSE_SECONDS)
     while True:
         given = Given(source, progress=progress)
         is_own = not connection.in_transaction
         try:
-            return _attempt(connection, partial(_run, connection, table, source, mode, key, given), is_one=mode in _OF_EXISTING)
+            return _attempt(connection, partial(_run, connection, table, source, mode, key, given, kept), is_one=mode in _OF_EXISTING)
         except text_rows.TypesChangedError:
             # This happens at most once, because the source has now read all of its rows.
             continue
@@ -121,10 +128,18 @@ def _attempt(connection: IngestConnection, run: Callable[[], int], *, is_one: bo
 
 
 def _run(
-    connection: IngestConnection, table: str, source: "TableSource | text_rows.GuessedSource", mode: str, key: tuple[str, ...], given: Given
+    connection: IngestConnection,
+    table: str,
+    source: "TableSource | text_rows.GuessedSource",
+    mode: str,
+    key: tuple[str, ...],
+    given: Given,
+    kept: "KeptTypes | None",
 ) -> int:
     names = [name for name, _ in source.columns]
-    for text in _create_statements(table, source, mode, key):
+    for text in kept.statements if kept else ():
+        _create_type(connection, text)
+    for text in _create_statements(table, source, mode, key, kept):
         connection.run_statement(text, ())
     zones = time_zones(source.arrow_schema)
     for name, column_type, *_ in _show(connection, f"COLUMNS FROM {table}") if zones else ():
@@ -133,6 +148,18 @@ def _run(
         result = connection.run_statement(copy_text(table, names, is_upsert=mode == "upsert"), (), (given,)).next_result()
     assert result is not None, "a statement has a result"
     return result.row_count or 0
+
+
+def _create_type(connection: IngestConnection, statement: str) -> None:
+    """Create a type unless it exists."""
+    connection.run_statement("SAVEPOINT _dsdb_type", ())
+    try:
+        connection.run_statement(statement, ())
+    except DatabaseError as error:
+        if error.sqlstate != "42710":
+            raise
+        connection.run_statement("ROLLBACK TO _dsdb_type", ())
+    connection.run_statement("RELEASE _dsdb_type", ())
 
 
 def _show(connection: IngestConnection, what: str) -> list[tuple[Any, ...]]:
@@ -146,7 +173,9 @@ def _show(connection: IngestConnection, what: str) -> list[tuple[Any, ...]]:
     return [tuple(row) for row in result.rows]
 
 
-def _create_statements(table: str, source: "TableSource | text_rows.GuessedSource", mode: str, primary_key: tuple[str, ...]) -> list[str]:
+def _create_statements(
+    table: str, source: "TableSource | text_rows.GuessedSource", mode: str, primary_key: tuple[str, ...], kept: "KeptTypes | None"
+) -> list[str]:
     """Return the statements that create the table."""
     if mode in _OF_EXISTING:
         return []
@@ -156,10 +185,8 @@ def _create_statements(table: str, source: "TableSource | text_rows.GuessedSourc
             known = ", ".join(names)
             raise ProgrammingError(f'there is no column "{name}" for the primary key', sqlstate="42703", hint=f"There are {known}.")
     required = {field.name for field in source.arrow_schema if not field.nullable} | set(primary_key)
-    columns = [
-        f"{quoted(name)} {'text' if sql_type.is_unknown else sql_type}{' NOT NULL' if name in required else ''}"
-        for name, sql_type in source.columns
-    ]
+    types = kept.columns if kept else ["text" if sql_type.is_unknown else str(sql_type) for _, sql_type in source.columns]
+    columns = [f"{quoted(name)} {type_}{' NOT NULL' if name in required else ''}" for name, type_ in zip(names, types)]
     if primary_key:
         columns.append(f"PRIMARY KEY ({', '.join(map(quoted, primary_key))})")
     condition = " IF NOT EXISTS" if mode == "create_append" else ""

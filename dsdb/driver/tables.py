@@ -56,8 +56,16 @@ class TableSource:
     columns: names and SQL types.  rows_sent: number of rows that `pieces` has returned.  what: name of the table in error messages.
     """
 
-    def __init__(self, value: Any, *, what: str = "the table", index: bool | None = None) -> None:
-        """Open a table and read its schema, but no rows of a streaming source.  index: as in `adbc_ingest`.  Raises DatabaseError."""
+    def __init__(
+        self,
+        value: Any,
+        *,
+        what: str = "the table",
+        index: bool | None = None,
+        keep_types: bool = False,
+        truncate_nanoseconds: bool = False,
+    ) -> None:
+        """Open a table and read its schema, but no rows of a streaming source.  Options are as in `adbc_ingest`.  Raises DatabaseError."""
         import pyarrow as pa
 
         from dsdb.sql.rows.arrow_input import columns_of
@@ -65,7 +73,8 @@ class TableSource:
         self.what = what
         self.warnings: list[str] = []
         self.rows_sent = 0
-        self._table, self._reader = _opened(value, pa, index)
+        self._truncates = truncate_nanoseconds
+        self._table, self._reader = _opened(value, pa, index, keep_types)
         schema = self._reader.schema if self._table is None else self._table.schema
         with translating_sql_errors():
             self.send_as(columns_of(schema, what=what))
@@ -77,6 +86,11 @@ class TableSource:
 
         self.columns = columns
         self._schema = arrow_schema([ResultColumn(name, sql_type) for name, sql_type in columns])
+
+    @property
+    def table(self) -> "pa.Table | None":
+        """All rows, unless the source streams."""
+        return self._table
 
     @property
     def is_rereadable(self) -> bool:
@@ -96,13 +110,16 @@ class TableSource:
         """Yield the rows as batches of the size of a message, with the exact Arrow types of the columns.  Raises DatabaseError."""
         import pyarrow as pa
 
-        from dsdb.sql.rows.arrow_input import convert_batch
+        from dsdb.sql.rows.arrow_input import convert_batch, without_nanoseconds
+        from dsdb.sql.rows.nested_leaves import with_leaves
 
         self.rows_sent = 0
         batches = self._reader if self._table is None else self._table.to_batches()
         try:
             for batch in batches:
                 for part in batch_sizes.cut(batch, batch_sizes.MESSAGE_BYTES):
+                    if self._truncates:
+                        part = pa.record_batch([with_leaves(each, without_nanoseconds) for each in part.columns], part.schema.names)
                     with translating_sql_errors():
                         plain = convert_batch(part, self.columns, self._schema, first_row=self.rows_sent + 1, what=self.what)
                     # Converting dictionaries to plain text may have enlarged the batch.
@@ -134,7 +151,7 @@ def check_zone(name: str, zone: str | None, column_type: str) -> None:
         )
 
 
-def _opened(value: Any, pa: Any, index: bool | None) -> "tuple[pa.Table | None, Any]":
+def _opened(value: Any, pa: Any, index: bool | None, keep_types: bool) -> "tuple[pa.Table | None, Any]":
     """Return a table, or a reader for a streaming source; the other is None.  Raises DatabaseError."""
     module = type(value).__module__.split(".")[0]
     try:
@@ -144,9 +161,13 @@ def _opened(value: Any, pa: Any, index: bool | None) -> "tuple[pa.Table | None, 
             return pa.Table.from_batches([value]), None
         if isinstance(value, pa.RecordBatchReader):
             return None, value
+        if module == "dsdb" and hasattr(value, "fetch_record_batch"):
+            # A cursor's own stream would round numbers.
+            return None, value.fetch_record_batch()
         # A subclass exports itself, with its index, unless the caller decides.
-        if module == "pandas" or (index is not None and any(base.__module__.split(".")[0] == "pandas" for base in type(value).__mro__)):
-            return _pandas_table(_with_index(value, index)), None
+        is_decided = index is not None or keep_types
+        if module == "pandas" or (is_decided and any(base.__module__.split(".")[0] == "pandas" for base in type(value).__mro__)):
+            return _pandas_table(_with_index(value, index, keep_types), keep_types), None
         if module == "polars" and type(value).__name__ == "LazyFrame":
             raise ProgrammingError("a LazyFrame has no rows yet", hint="Call .collect() on it.")
         if _is_dataset(value):
@@ -166,7 +187,7 @@ def _opened(value: Any, pa: Any, index: bool | None) -> "tuple[pa.Table | None, 
     )
 
 
-def _with_index(frame: Any, index: bool | None) -> Any:
+def _with_index(frame: Any, index: bool | None, keep_types: bool) -> Any:
     """Return a frame with its index as the first columns if that is wanted.  Warn if data is lost and the caller has not decided."""
     if index is False:
         return frame
@@ -174,12 +195,13 @@ def _with_index(frame: Any, index: bool | None) -> Any:
         raise TypeError("call .reset_index() or .to_frame() on it")
     levels = dict(enumerate(map(frame.index.get_level_values, range(frame.index.nlevels))))
     levels = {place: level for place, level in levels.items() if not _is_column(level, frame)}
-    if index:
+    # Integers without a name are the numbers of rows, as a filter or a sort leaves them.
+    lost = [level.name for level in levels.values() if level.name is not None or (len(level) and level.dtype.kind not in "iu")]
+    if index or (keep_types and lost):
         # Numbers could be taken for the names of levels.
         named = frame.rename_axis([None if name is None else str(name) for name in frame.index.names])
         return named.reset_index(list(levels)) if levels else frame
-    # Integers without a name are the numbers of rows, as a filter or a sort leaves them.
-    if lost := [level.name for level in levels.values() if level.name is not None or (len(level) and level.dtype.kind not in "iu")]:
+    if lost:
         names = ", ".join("unnamed" if name is None else f'"{name}"' for name in lost)
         _warn_caller(
             f"the index of the data frame ({names}) is not sent: keep it with frame.reset_index() or adbc_ingest(…, index=True), "
@@ -204,7 +226,7 @@ def _warn_caller(message: str) -> None:
     warnings.warn(message, stacklevel=level)
 
 
-def _pandas_table(frame: Any) -> "pa.Table":
+def _pandas_table(frame: Any, keeps_structs: bool) -> "pa.Table":
     """Convert a data frame.  Columns with dicts become JSON texts, because a struct would give all dicts the same keys and types."""
     import pandas as pd
     import pyarrow as pa
@@ -212,6 +234,7 @@ def _pandas_table(frame: Any) -> "pa.Table":
     from dsdb.sql.rows.nested_values import JSON_TEXTS, json_text
 
     places = [place for place, kind in enumerate(frame.dtypes) if kind == "object" and _has_dicts(frame.iloc[:, place])]
+    places = [place for place in places if not (keeps_structs and _are_structs(frame.iloc[:, place]))]
     if places:
         frame = frame.copy(deep=False)
     for place in places:
@@ -222,6 +245,19 @@ def _pandas_table(frame: Any) -> "pa.Table":
     for place in places:
         table = table.set_column(place, table.field(place).with_metadata(JSON_TEXTS), table.column(place))
     return table
+
+
+def _are_structs(column: Any) -> bool:
+    """Return whether all dicts of a column have the same keys and types, so that structs hold them unchanged."""
+    import pyarrow as pa
+
+    from dsdb.sql.rows.nested_values import json_text
+
+    values = column.dropna().tolist()
+    try:
+        return json_text(pa.array(values, from_pandas=True).to_pylist()) == json_text(values)
+    except (pa.ArrowException, OverflowError):
+        return False
 
 
 def _has_dicts(column: Any) -> bool:

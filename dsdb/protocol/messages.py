@@ -47,11 +47,17 @@ from dsdb.sql.types.sql_type import SqlType
 SESSION_STREAM = 0
 
 
-class Column(msgspec.Struct, frozen=True, array_like=True):
-    """A column of a result."""
+class Column(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
+    """A column of a result.  exposed: its `exposed_type`, if that is not `type`; nodes of 0.5 and earlier never send it."""
 
     name: str
     type: SqlType
+    exposed: SqlType | None = None
+
+    @property
+    def exposed_type(self) -> SqlType:
+        """The type with its domain, and without a precision that the node has only inferred (`dsdb.sql.types.modifiers`)."""
+        return self.exposed or self.type
 
 
 INPUT_BYTES = 1 << 20

@@ -29,7 +29,7 @@ from dsdb.sql.types.builtin.numeric import fit_decimal
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.arrays import map_items
-from dsdb.storage.datum import DAY_MICROSECONDS
+from dsdb.storage.datum import DAY_MICROSECONDS, INFINITIES, Kind
 
 _FLOAT_DIGITS = {TypeName.REAL: Context(prec=7), TypeName.DOUBLE: Context(prec=15)}
 _UUID_BYTES = 16
@@ -104,7 +104,7 @@ def _changed(value: Any, source: SqlType, made: Any, target: SqlType) -> str:
 
 
 def _is_midnight(value: int, made: int) -> bool:
-    return value == made * DAY_MICROSECONDS
+    return value == made * DAY_MICROSECONDS or abs(value) == INFINITIES[Kind.TIMESTAMP]
 
 
 def _is_time_alone(value: int, made: int) -> bool:

@@ -25,6 +25,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
@@ -66,6 +67,8 @@ from dsdb.storage.encoding.row_arrow import has_nul, with_items
 with deferrable_imports():
     import pyarrow.compute as pc
 
+_INTERVAL = np.dtype([("months", np.int32), ("days", np.int32), ("nanoseconds", np.int64)])
+_NANOSECONDS_HINT = "SQL's times have microseconds.  Round the column, or use adbc_ingest(…, truncate_nanoseconds=True)."
 _PLAIN: tuple[tuple[Callable[[pa.DataType], bool], SqlType], ...] = (
     (pa.types.is_boolean, BOOL),
     (lambda kind: kind in (pa.int8(), pa.int16(), pa.uint8()), SMALLINT),
@@ -97,7 +100,7 @@ def type_of_arrow(arrow_type: pa.DataType) -> SqlType | None:
         return NUMERIC.definition.with_arguments([arrow_type.precision, arrow_type.scale]) if fits else None
     if pa.types.is_timestamp(arrow_type):
         return TIMESTAMP if arrow_type.tz is None else TIMESTAMPTZ
-    if _is_list(arrow_type):
+    if is_list(arrow_type):
         element = type_of_arrow(arrow_type.value_type)
         if element is None or element.is_array or element == JSONB:
             return None if element is None else JSONB
@@ -107,7 +110,8 @@ def type_of_arrow(arrow_type: pa.DataType) -> SqlType | None:
     return next((sql_type for matches, sql_type in _PLAIN if matches(arrow_type)), None)
 
 
-def _is_list(arrow_type: pa.DataType) -> bool:
+def is_list(arrow_type: pa.DataType) -> bool:
+    """Tell whether a type is a list of any kind."""
     return bool(pa.types.is_list(arrow_type) or pa.types.is_large_list(arrow_type) or pa.types.is_fixed_size_list(arrow_type))
 
 
@@ -156,7 +160,9 @@ def convert_batch(batch: pa.RecordBatch, columns: Columns, schema: pa.Schema, *,
         except (pa.ArrowException, ValueError) as error:
             row = _first_bad(array, partial(_converted, wanted=field.type, sql_type=sql_type))
             raise InvalidDataError(
-                f'row {first_row + row}, column "{name}" of {what}: {_first_line(error)}', detail=f"The value cannot be one of {sql_type}."
+                f'row {first_row + row}, column "{name}" of {what}: {_first_line(error)}',
+                detail=f"The value cannot be one of {sql_type}.",
+                hint=_NANOSECONDS_HINT if "would lose data" in str(error) and "[ns" in str(error) else None,
             ) from None
     return pa.RecordBatch.from_arrays(arrays, schema=schema)
 
@@ -184,7 +190,7 @@ def _plain(array: pa.Array, wanted: pa.DataType) -> pa.Array:
     if pa.types.is_list(wanted):
         lists = array if pa.types.is_list(arrow_type) else array.cast(pa.list_(arrow_type.value_type))
         return with_items(lists, _plain(lists.flatten(), wanted.value_type))
-    if _is_list(arrow_type) and pa.types.is_string(wanted):
+    if is_list(arrow_type) and pa.types.is_string(wanted):
         return pa.array([None if items is None else text_of_items(unlisted(tuple(items))) for items in array.to_pylist()], wanted)
     if pa.types.is_decimal(arrow_type) and pa.types.is_string(wanted):
         # Arrow's cast would write small numbers with an exponent.
@@ -197,16 +203,28 @@ def _plain(array: pa.Array, wanted: pa.DataType) -> pa.Array:
 
 
 def _intervals(array: pa.Array) -> pa.Array:
-    microseconds = array.cast(pa.duration("us")).cast(pa.int64()).to_pylist()
-    values: list[pa.MonthDayNano | None] = []
-    for value in microseconds:
-        if value is None:
-            values.append(None)
-            continue
-        # Round towards zero: −1 hour is 0 days and −1 hour.
-        days = -(-value // DAY_MICROSECONDS) if value < 0 else value // DAY_MICROSECONDS
-        values.append(pa.MonthDayNano((0, days, (value - days * DAY_MICROSECONDS) * 1000)))
-    return pa.array(values, pa.month_day_nano_interval())
+    microseconds = array.cast(pa.duration("us")).view(pa.int64()).fill_null(0).to_numpy()
+    # Round towards zero: −1 hour is 0 days and −1 hour.
+    rest, parts = np.fmod(microseconds, DAY_MICROSECONDS), np.zeros(len(array), _INTERVAL)
+    parts["days"], parts["nanoseconds"] = (microseconds - rest) // DAY_MICROSECONDS, rest * 1000
+    return pa.Array.from_buffers(pa.month_day_nano_interval(), len(array), [array.is_valid().buffers()[1], pa.py_buffer(parts.tobytes())])
+
+
+def interval_parts(array: pa.Array) -> "np.ndarray[Any, Any]":
+    """Return intervals as records of months, days and nanoseconds, with zeros for NULL."""
+    parts = np.frombuffer(array.buffers()[1] or b"", _INTERVAL, array.offset + len(array))[array.offset :]
+    if array.null_count:
+        parts = parts.copy()
+        parts[np.asarray(array.is_null())] = 0
+    return parts
+
+
+def without_nanoseconds(array: pa.Array) -> pa.Array:
+    """Return timestamps, times and durations rounded down to microseconds, and other values as they are."""
+    if getattr(array.type, "unit", None) != "ns":
+        return array
+    numbers = array.view(pa.int64())
+    return pc.subtract_checked(numbers, numbers.fill_null(0).to_numpy() % 1000).view(array.type)
 
 
 def checked(array: pa.Array, sql_type: SqlType) -> pa.Array:
@@ -221,7 +239,7 @@ def checked(array: pa.Array, sql_type: SqlType) -> pa.Array:
         least, most = (value.as_py() for value in pc.min_max(array.view(pa.int64())).values())
         if least < 0 or most > DAY_MICROSECONDS:
             raise ValueError("no time of day")
-    elif sql_type.name is TypeName.INTERVAL and any(value is not None and value.nanoseconds % 1000 for value in array.to_pylist()):
+    elif sql_type.name is TypeName.INTERVAL and (interval_parts(array)["nanoseconds"] % 1000).any():
         raise ValueError("an interval with nanoseconds")
     elif vector_type(sql_type) and not are_valid(array, sql_type):
         raise ValueError(f"no {sql_type}")

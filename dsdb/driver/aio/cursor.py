@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from dsdb.driver.cursor import Cursor
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.values import Description
+from dsdb.errors import InterfaceError
 
 if TYPE_CHECKING:
     import pandas as pd
-    import polars as pl
+    import polars
     import pyarrow as pa
 
 T = TypeVar("T")
@@ -71,6 +72,30 @@ class AsyncCursor:
         """Switch to the result of the next statement, if `execute` ran several."""
         return await self._connection.call(self._blocking.nextset)
 
+    async def df(self, *, exact: bool = False) -> "pd.DataFrame":
+        """Return the remaining rows as a pandas frame with types that compute."""
+        return await self._connection.call(self._blocking.df, exact=exact)
+
+    async def pl(self, *, exact: bool = False) -> "polars.DataFrame":
+        """Return the remaining rows as a Polars frame with types that compute."""
+        return await self._connection.call(self._blocking.pl, exact=exact)
+
+    async def arrow(self, *, exact: bool = False) -> "pa.Table":
+        """Return the remaining rows as an Arrow table with types that compute."""
+        return await self._connection.call(self._blocking.arrow, exact=exact)
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        """Give a result that has arrived to another library.  Raises InterfaceError for a larger one, because this cannot await."""
+        if self._blocking.is_streaming:
+            raise InterfaceError("an Arrow stream cannot await the rows of a large result", hint="Pass `await cursor.arrow()` instead.")
+        return self._blocking.__arrow_c_stream__(requested_schema)
+
+    def _repr_html_(self) -> str:
+        """Return the next rows as an HTML table for a notebook, if they have arrived."""
+        if self._blocking.is_streaming:
+            return "<p>A large result: <code>await cursor.df()</code> shows it.</p>"
+        return self._blocking._repr_html_()
+
     async def fetch_arrow_table(self) -> "pa.Table":
         """Return the remaining rows as an Arrow table."""
         return await self._connection.call(self._blocking.fetch_arrow_table)
@@ -79,15 +104,24 @@ class AsyncCursor:
         """Return the remaining rows as a pandas data frame."""
         return await self._connection.call(self._blocking.fetch_df)
 
-    async def fetch_polars(self) -> "pl.DataFrame":
+    async def fetch_polars(self) -> "polars.DataFrame":
         """Return the remaining rows as a Polars data frame."""
         return await self._connection.call(self._blocking.fetch_polars)
 
     async def adbc_ingest(
-        self, table_name: str, data: Any, mode: str = "create", *, primary_key: Sequence[str] = (), index: bool | None = None
+        self,
+        table_name: str,
+        data: Any,
+        mode: str = "create",
+        *,
+        primary_key: Sequence[str] = (),
+        index: bool | None = None,
+        **options: Any,
     ) -> int:
-        """Insert many rows into a table, all or none.  Returns their number."""
-        return await self._connection.call(self._blocking.adbc_ingest, table_name, data, mode, primary_key=primary_key, index=index)
+        """Insert many rows into a table, all or none.  Returns their number.  options: the others of the blocking cursor."""
+        return await self._connection.call(
+            self._blocking.adbc_ingest, table_name, data, mode, primary_key=primary_key, index=index, **options
+        )
 
     async def close(self) -> None:
         """Close the cursor."""

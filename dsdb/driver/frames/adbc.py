@@ -2,21 +2,24 @@
 
 pandas.read_sql("SELECT …", connection.adbc)      Cursor.fetch_arrow_table
 frame.to_sql("t", connection.adbc)                Cursor.adbc_ingest
+
+`connection.frames` does the same with `natural_types`, and within the user's transaction.
 """
 
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.frames.data_frames import library
-from dsdb.errors import NotSupportedError
+from dsdb.errors import DatabaseError, NotSupportedError
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
+TO_SQL_HINT = "pandas takes this connection for one of SQLite: use frame.to_sql(name, connection.frames), or cursor.adbc_ingest."
 DEPTHS = ("catalogs", "db_schemas", "tables")
 _TABLES = """
 SELECT table_schema, table_name, table_type FROM information_schema.tables
 WHERE table_schema NOT IN ('information_schema', 'pg_catalog')
-AND table_schema LIKE coalesce($1, '%') AND table_name LIKE coalesce($2, '%') ORDER BY 1, 2"""
+AND table_schema LIKE $1 AND table_name LIKE $2 ORDER BY 1, 2"""
 
 
 class PlainConnection(Protocol):
@@ -51,10 +54,21 @@ class AdbcConnection:
         # pandas asks whether a connection is an instance of this abstract class.
         library("adbc_driver_manager.dbapi", "adbc").Connection.register(AdbcConnection)
         self._connection = connection
-        self.cursor = connection.cursor
-        self.commit = connection.commit
         self.rollback = connection.rollback
         self.close = connection.close
+
+    def cursor(self) -> Any:
+        """Return a new cursor."""
+        return self._connection.cursor()
+
+    def commit(self) -> None:
+        """Commit the open transaction, as `to_sql` does at its end."""
+        try:
+            self._connection.commit()
+        except DatabaseError as error:
+            if error.sqlstate == "25001":
+                error.hint = "Give connection.frames to to_sql, which then does not commit."
+            raise
 
     def adbc_get_info(self) -> dict[str, str]:
         """Return the names of the database and of its driver, and the node's version."""
@@ -79,10 +93,36 @@ class AdbcConnection:
             hint = "Query information_schema.columns."
             raise NotSupportedError("only the tables of the session's database are shown, without columns", sqlstate="0A000", hint=hint)
         schemas: dict[str, list[dict[str, str]]] = {}
-        for schema, name, kind in self.cursor().execute(_TABLES, [db_schema_filter, table_name_filter]).fetchall():
+        patterns = ["%" if pattern is None else pattern for pattern in (db_schema_filter, table_name_filter)]
+        for schema, name, kind in zip(*self.cursor().execute(_TABLES, patterns).fetch_arrow_table().to_pydict().values()):
             schemas.setdefault(schema, []).append({"table_name": name, "table_type": kind})
         tables = pa.list_(pa.struct([("table_name", pa.string()), ("table_type", pa.string())]))
         described = pa.list_(pa.struct([("db_schema_name", pa.string()), ("db_schema_tables", tables)]))
         found = [{"db_schema_name": name, "db_schema_tables": listed if depth == "tables" else None} for name, listed in schemas.items()]
         columns = [pa.array([database]), pa.array([None if depth == "catalogs" else found], described)]
         return pa.table(columns, names=["catalog_name", "catalog_db_schemas"]).to_reader()
+
+
+class FramesConnection(AdbcConnection):
+    """Gives pandas the types of `Cursor.df`, and never commits."""
+
+    def cursor(self) -> Any:
+        """Return a new cursor."""
+        return _FramesCursor(self._connection.cursor())
+
+    def commit(self) -> None:
+        """Leave the transaction to its owner.  pandas calls this after each `to_sql`."""
+
+
+class _FramesCursor:
+    """The methods of a cursor that pandas uses."""
+
+    def __init__(self, cursor: Any) -> None:
+        self.execute, self.adbc_ingest, self.close = cursor.execute, cursor.adbc_ingest, cursor.close
+        self.fetch_arrow_table = cursor.arrow_for_pandas
+
+    def __enter__(self) -> "_FramesCursor":
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()

@@ -1,4 +1,4 @@
-"""Results as data frames of pandas and Polars.
+"""Results as data frames of pandas and Polars that keep every value: those of `fetch_df` and `fetch_polars`.
 
 NumPy's integers and booleans have no NULL.  pyarrow would convert such columns to floats, which round large integers.  So other types are
 used:
@@ -17,16 +17,16 @@ Polars has no type for INTERVAL.  Intervals without months become Durations.  It
 
 import importlib
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from decimal import Decimal
 from functools import partial
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
-from dsdb.driver.values import Shape
 from dsdb.errors import DataError
 from dsdb.files.unique_names import unique_names
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.protocol.messages import Column
+from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 if TYPE_CHECKING:
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 _AS_TEXT = "Cast it to text, or fetch it as Arrow."
+_Conversion: TypeAlias = "Callable[[pa.ChunkedArray, Column], Any]"
 
 
 def library(name: str, method: str) -> ModuleType:
@@ -49,21 +50,21 @@ def library(name: str, method: str) -> ModuleType:
         raise ModuleNotFoundError(f"{method}() needs {package}, which is not installed: {install}", name=package) from None
 
 
-def pandas_frame(table: "pa.Table", shape: Shape) -> "pd.DataFrame":
-    """Convert a result to a pandas data frame.  Raises DataError."""
+def pandas_frame(table: "pa.Table", columns: Sequence[Column], convert: "_Conversion | None" = None) -> "pd.DataFrame":
+    """Convert a result to a pandas data frame.  convert: returns a column, or None to leave it to pyarrow.  Raises DataError."""
     pandas = library("pandas", "fetch_df")
     try:
-        return _pandas_frame(pandas, table, shape)
+        return _pandas_frame(pandas, table, columns, convert or partial(_column, pandas))
     except (ValueError, OverflowError) as error:
         raise DataError(f"a date or time is outside what pandas holds: {error}", sqlstate="22008", hint=_AS_TEXT) from error
 
 
-def _pandas_frame(pandas: ModuleType, table: "pa.Table", shape: Shape) -> "pd.DataFrame":
+def _pandas_frame(pandas: ModuleType, table: "pa.Table", columns: Sequence[Column], convert: _Conversion) -> "pd.DataFrame":
     import pyarrow as pa
 
     special = {}
-    for at, (column, described) in enumerate(zip(table.columns, shape.columns)):
-        made = _column(pandas, column, described.type)
+    for at, (column, described) in enumerate(zip(table.columns, columns)):
+        made = convert(column, described)
         if made is not None:
             special[at] = made
     names = table.schema.names
@@ -79,16 +80,16 @@ def _pandas_frame(pandas: ModuleType, table: "pa.Table", shape: Shape) -> "pd.Da
     return frame
 
 
-def _column(pandas: ModuleType, column: "pa.ChunkedArray", type_: SqlType) -> Any:
+def _column(pandas: ModuleType, column: "pa.ChunkedArray", described: Column) -> Any:
     """Convert a column whose values `to_pandas` would change.  Returns None for other columns."""
     import pyarrow as pa
 
     from dsdb.sql.rows.nested_leaves import leaves_of
 
-    kind = column.type
+    kind, type_ = column.type, described.type
     empty: float
     if (type_.element or type_).name is TypeName.UUID:
-        return pandas.Series([_objects(value, lambda item: uuid.UUID(bytes=item)) for value in column.to_pylist()], dtype=object)
+        return uuid_objects(pandas, column)
     if type_.name is TypeName.DECIMAL and not pa.types.is_decimal(kind):
         return pandas.Series([None if value is None else Decimal(value) for value in column.to_pylist()], dtype=object)
     if pa.types.is_nested(kind) and any(map(_has_null_and_nan, leaves_of(column))):
@@ -105,6 +106,11 @@ def _column(pandas: ModuleType, column: "pa.ChunkedArray", type_: SqlType) -> An
         return None
     # Copy the arrays, because NumPy may refer to Arrow's memory, which is read-only.
     return made(column.fill_null(empty).to_numpy().copy(), column.is_null().to_numpy().copy())
+
+
+def uuid_objects(pandas: ModuleType, column: "pa.ChunkedArray") -> Any:
+    """Convert a column of UUIDs, or of their arrays, to a series of objects."""
+    return pandas.Series([_objects(value, lambda item: uuid.UUID(bytes=item)) for value in column.to_pylist()], dtype=object)
 
 
 def _has_null_and_nan(values: "pa.ChunkedArray") -> bool:

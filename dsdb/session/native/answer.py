@@ -43,7 +43,7 @@ def _encode_columns(columns: tuple[ResultColumn, ...]) -> msgspec.Raw:
         return cached[1]
     if len(_columns_cache) >= _COLUMNS_CACHED_MAX:
         _columns_cache.clear()
-    raw = encode_columns([Column(column.name, plain_type(column.type.base)) for column in columns])
+    raw = encode_columns([Column(column.name, plain_type(column.type.base), column.exposed) for column in columns])
     _columns_cache[id(columns)] = (columns, raw)
     return raw
 
@@ -59,7 +59,7 @@ def with_known_types(result: Result, last_type: int) -> Result:
     }
     if not targets:
         return result
-    columns = tuple([msgspec.structs.replace(each, type=targets.get(at, each.type)) for at, each in enumerate(result.columns)])
+    columns = tuple([ResultColumn(each.name, targets[at]) if at in targets else each for at, each in enumerate(result.columns)])
     casts = [cast_function(given.type, wanted.type) for given, wanted in zip(result.columns, columns)]
 
     def converted(rows: list[Row]) -> list[Row]:

@@ -64,8 +64,10 @@ def _same(value: Any) -> Any:
 
 
 def _is_text_in_arrow(type_: SqlType) -> bool:
-    """Tell whether data frames and files have no other form than text for a type or its items, as for JSON and enums."""
+    """Tell whether data frames and files may have a type or its items as text, as for JSON, enums and plain DECIMAL."""
     item = type_.element or type_
+    if item.kind in (Kind.UUID, Kind.DECIMAL):
+        return item.precision is None
     return item.labels is not None or item.is_row or (item.kind is Kind.TEXT and not item.is_text)
 
 

@@ -1,0 +1,137 @@
+"""SQL types that remember the types of a data frame, for `adbc_ingest(…, keep_types=True)`.
+
+    categories of texts     CREATE TYPE "frame category 5d1c…" AS ENUM (…)
+    struct                  CREATE TYPE "frame struct 90be…" AS (…)
+    uint8                   CREATE DOMAIN "frame uint8 e3a7…" AS smallint CHECK (VALUE BETWEEN 0 AND 255)
+    pandas' Int64           CREATE DOMAIN "frame nullable 41f0…" AS bigint
+
+The name says what the frame had, and ends in a hash of the definition, so that tables share equal types.  Databases store these names, so
+their words must keep their meanings.
+
+Not here: the conversion of results back to these types (`natural_types`, `natural_frames`).
+"""
+
+import hashlib
+import re
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from dsdb.sql.rows.arrow_input import is_list, type_of_arrow
+from dsdb.sql.rows.nested_values import JSON_TEXTS
+from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.enum_labels import LABEL_BYTES_MAX
+from dsdb.sql.types.sql_type import JSONB, SqlType
+
+LABELS_MAX = 1_000
+"""More unordered categories are stored as text, because each result has all labels of its enums."""
+_NAME_LETTERS_MAX = 63
+_NAME = re.compile(r"frame (?:(nullable|object|pyarrow) )?(.*?) ?\b[0-9a-f]+")
+_JSON_ITEMS = re.compile(r"u?int[0-9]+|float|double|bool|string")
+
+
+class Kept(NamedTuple):
+    """What the name of a type says.  dtype: the family of pandas' type, unless it is the default.  words: the Arrow type."""
+
+    dtype: str = ""
+    words: tuple[str, ...] = ()
+
+
+def kept_of(type_: SqlType) -> Kept | None:
+    """Return what a type remembers of a frame; None for ordinary types."""
+    named = type_.domain or type_.labels or type_.fields
+    found = None if named is None else _NAME.fullmatch(named.name)
+    return None if found is None else Kept(found[1] or "", tuple(found[2].split()))
+
+
+class KeptTypes:
+    """The types for the columns of a new table.
+
+    columns: their names in SQL.  statements: those that create them, in order; a type may exist already.
+    """
+
+    def __init__(self, data: Any, schema: pa.Schema, table: pa.Table | None, qualifier: str) -> None:
+        """data: what the user gave; table: its rows, unless it streams; qualifier: the quoted SQL schema with its dot, or nothing."""
+        self._qualifier = qualifier
+        self.statements: list[str] = []
+        self.columns: list[str] = []
+        libraries = {base.__module__.partition(".")[0] for base in type(data).__mro__}
+        dtypes = dict(zip(map(str, data.columns), data.dtypes)) if libraries & {"pandas", "polars"} and hasattr(data, "dtypes") else {}
+        for field in schema:
+            dtype = dtypes.get(field.name)
+            if field.metadata == JSON_TEXTS:
+                self.columns.append(self._define("DOMAIN", "object", str(JSONB)))
+            elif (labels := _labels(field, dtype, table)) is not None:
+                words = "ordered" if field.type.ordered else "category"
+                self.columns.append(self._define("TYPE", words, f"ENUM ({', '.join(map(quoted_text, labels))})"))
+            else:
+                self.columns.append(self._type(field.type, _family(dtype, field.type) if "pandas" in libraries else ""))
+
+    def _type(self, kind: pa.DataType, family: str = "") -> str:
+        words, definition = self._described(kind)
+        return self._define("DOMAIN", f"{family} {words}".strip(), definition) if family or words else definition
+
+    def _described(self, kind: pa.DataType) -> tuple[str, str]:
+        """Return the words for an Arrow type, or none if SQL's type says all, and the definition of that type."""
+        found = type_of_arrow(kind)
+        plain = "text" if found is None or found.is_unknown else str(found)
+        if pa.types.is_unsigned_integer(kind) or pa.types.is_int8(kind):
+            bounds = np.iinfo(str(kind))
+            return str(kind), f"{plain} CHECK (VALUE BETWEEN {bounds.min} AND {bounds.max})"
+        if pa.types.is_float16(kind):
+            return str(kind), plain
+        if pa.types.is_timestamp(kind) and (kind.unit != "us" or kind.tz not in (None, "UTC")):
+            return f"timestamp {kind.unit} {kind.tz or ''}", plain
+        if pa.types.is_duration(kind) and kind.unit != "us":
+            return f"duration {kind.unit}", plain
+        if pa.types.is_dictionary(kind):
+            return "ordered" if kind.ordered else "category", plain
+        if pa.types.is_struct(kind) and kind.num_fields and all(0 < len(name.encode()) <= _NAME_LETTERS_MAX for name in kind.names):
+            fields = ", ".join(f"{quoted_name(field.name)} {self._type(field.type)}" for field in kind)
+            return "", self._define("TYPE", "struct", f"({fields})")
+        if is_list(kind) and not is_list(kind.value_type):
+            return f"array {kind.list_size}" if pa.types.is_fixed_size_list(kind) else "", f"{self._type(kind.value_type)}[]"
+        # SQL's arrays are rectangular, so lists of lists are JSON.
+        depth = 0
+        while is_list(kind):
+            kind, depth = kind.value_type, depth + 1
+        item = "string" if _is_text(kind) else str(kind)
+        return f"lists {depth} {item}" if depth and _JSON_ITEMS.fullmatch(item) else "", plain
+
+    def _define(self, what: str, words: str, definition: str) -> str:
+        name = f"frame {words} {hashlib.sha256(definition.encode()).hexdigest()[:12]}"[:_NAME_LETTERS_MAX]
+        written = self._qualifier + quoted_name(name)
+        if (statement := f"CREATE {what} {written} AS {definition}") not in self.statements:
+            self.statements.append(statement)
+        return written
+
+
+def _is_text(kind: pa.DataType) -> bool:
+    return kind in (pa.string(), pa.large_string(), pa.string_view())
+
+
+def _labels(field: pa.Field, dtype: Any, table: pa.Table | None) -> list[str] | None:
+    """Return the labels of an enum for a column that has a fixed list of texts as its categories; None for others."""
+    if table is None or not pa.types.is_dictionary(field.type) or not _is_text(field.type.value_type):
+        return None
+    if type(dtype).__name__ == "Categorical":
+        return None  # that of Polars takes any text
+    if hasattr(dtype, "categories"):
+        labels: list[str] = dtype.categories.to_list()
+    else:
+        texts = (text for chunk in table[field.name].chunks for text in chunk.dictionary.to_pylist())
+        labels = [text for text in dict.fromkeys(texts) if text is not None]
+    # Only an enum keeps an order, so the node refuses ordered labels that are too long.
+    fits = len(labels) <= LABELS_MAX and all(len(label.encode()) <= LABEL_BYTES_MAX for label in labels)
+    return labels if fits or field.type.ordered else None
+
+
+def _family(dtype: Any, kind: pa.DataType) -> str:
+    """Return the family of a type of pandas, unless `df` returns that type anyway."""
+    if type(dtype).__name__ == "ArrowDtype":
+        return "pyarrow"
+    if type(getattr(dtype, "na_value", None)).__name__ == "NAType":
+        return "nullable"
+    is_converted = _is_text(kind) or pa.types.is_decimal(kind) or (pa.types.is_primitive(kind) and not pa.types.is_time(kind))
+    return "object" if str(dtype) == "object" and is_converted else ""

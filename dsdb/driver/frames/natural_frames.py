@@ -1,0 +1,67 @@
+"""Makes frames of pandas and Polars from tables with `natural_types`."""
+
+import json
+from collections.abc import Sequence
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+import pyarrow as pa
+
+from dsdb.driver.frames.data_frames import library, pandas_frame, polars_frame, uuid_objects
+from dsdb.driver.frames.kept_types import Kept, kept_of
+from dsdb.protocol.messages import Column
+from dsdb.storage.datum import Kind
+
+if TYPE_CHECKING:
+    import pandas as pd
+    import polars as pl
+
+_NULLABLE = {"bool": "boolean", "float": "Float32", "double": "Float64", "string": "string"} | {
+    f"{prefix.lower()}{bits}": f"{prefix}{bits}" for prefix in ("Int", "UInt") for bits in (8, 16, 32, 64)
+}
+"""pandas' types that have NA, by the name of the Arrow type."""
+
+
+def to_polars(table: pa.Table, columns: Sequence[Column]) -> "pl.DataFrame":
+    """Convert a result to a Polars frame.  Raises DataError."""
+    polars = library("polars", "pl")
+    frame = polars_frame(table)
+    enums = {
+        name: polars.Enum([label for _, label in column.type.labels.values])
+        for name, column in zip(frame.columns, columns)
+        if column.type.labels is not None
+    }
+    return frame.with_columns([frame[name].cast(enum) for name, enum in enums.items()]) if enums else frame
+
+
+def to_pandas(table: pa.Table, columns: Sequence[Column], *, always_nullable: bool = False) -> "pd.DataFrame":
+    """Convert a result with the types for pandas.  Raises DataError.
+
+    always_nullable: integers and booleans get nullable types even without a NULL, so that all parts of a result have the same.
+    """
+    pandas = library("pandas", "df")
+    return pandas_frame(table, columns, lambda values, column: _column(pandas, values, column, always_nullable))
+
+
+def _column(pandas: ModuleType, values: pa.ChunkedArray, column: Column, always_nullable: bool) -> Any:
+    """Convert a column that needs another type than pyarrow chooses.  Returns None for other columns."""
+    kind, kept = values.type, kept_of(column.exposed_type) or Kept()
+    if kept.dtype == "pyarrow":
+        return pandas.arrays.ArrowExtensionArray(values)
+    if kept.dtype == "object":
+        objects = values.to_pylist()
+        return pandas.Series([text and json.loads(text) for text in objects] if column.type.is_json else objects, dtype=object)
+    if pa.types.is_dictionary(kind):
+        if column.type.labels is not None:
+            # An empty result has all categories too.
+            return values.to_pandas().cat.set_categories([label for _, label in column.type.labels.values])
+        categories = values.to_pandas().cat
+        return categories.reorder_categories(categories.categories.sort_values())
+    if column.type.kind is Kind.UUID:
+        return pandas.Series(values.to_pylist(), dtype=object)
+    if column.type.element is not None and column.type.element.kind is Kind.UUID and not kept.words:
+        return uuid_objects(pandas, values)
+    lacks_null = (pa.types.is_integer(kind) or pa.types.is_boolean(kind)) and (always_nullable or values.null_count)
+    if (lacks_null or kept.dtype == "nullable") and str(kind) in _NULLABLE:
+        return pandas.api.types.pandas_dtype(_NULLABLE[str(kind)]).__from_arrow__(values)
+    return None
