@@ -50,6 +50,7 @@ STEPS = (
     Step("beyond-memory", "bench.beyond_memory", 8, has_goals=True),
     Step("tpch", "bench.tpch", 1),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
+    Step("frames", "bench.frames", 4),
     Step("bulk", "bench.bulk", 2),
     Step("migrations", "bench.migrations --tables 100", 8),
     Step("background", "bench.background", 15, has_goals=True),

@@ -4,6 +4,7 @@ It counts the everyday operations that work on results and the types that come b
 """
 
 import datetime as dt
+import itertools
 import operator
 import tempfile
 import time
@@ -104,15 +105,18 @@ def polars_types() -> pl.DataFrame:
 
 def working_operations(connection: Any) -> set[tuple[str, str, str]]:
     """Return the method, the result and the operation for each one that works.  The database has the table of SALES."""
-    query = f"SELECT {', '.join(f'{result} AS c{place}' for place, result in enumerate(RESULTS))} FROM sales GROUP BY k ORDER BY k"
-    frames = {method: getattr(connection.execute(query), method)() for method in ("df", "pl")}
-    return {
-        (method, result, name)
-        for method, frame in frames.items()
-        for place, result in enumerate(RESULTS)
-        for name, operation in OPERATIONS.items()
-        if _works(operation, frame[f"c{place}"])
-    }
+    working = set()
+    for method, result in itertools.product(("df", "pl"), RESULTS):
+        try:
+            series = _frame(connection, f"SELECT {result} AS x FROM sales GROUP BY k ORDER BY k", method)["x"]
+        except pl.exceptions.ComputeError:
+            continue  # Polars does not take DuckDB's intervals
+        working |= {(method, result, name) for name, operation in OPERATIONS.items() if _works(operation, series)}
+    return working
+
+
+def _frame(connection: Any, query: str, method: str) -> Any:
+    return getattr(connection.execute(query) if isinstance(connection, Connection) else connection.sql(query), method)()
 
 
 def _works(function: Callable[..., object], *arguments: object) -> bool:
@@ -130,11 +134,10 @@ def assert_comes_back(connection: Any, frame: Any, keep_types: bool = True) -> N
         connection.cursor().adbc_ingest("stored", frame, "replace", keep_types=keep_types)
     else:
         connection.register("given", frame).execute("CREATE OR REPLACE TABLE stored AS FROM given")
-    result = connection.execute("SELECT * FROM stored")
     if isinstance(frame, pd.DataFrame):
-        pd.testing.assert_frame_equal(result.df(), frame)
+        pd.testing.assert_frame_equal(_frame(connection, "TABLE stored", "df"), frame)
     else:
-        polars.testing.assert_frame_equal(result.pl(), frame)
+        polars.testing.assert_frame_equal(_frame(connection, "TABLE stored", "pl"), frame)
 
 
 def _fetch_seconds(connection: Connection, rows: int) -> dict[str, float]:

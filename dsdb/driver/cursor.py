@@ -292,7 +292,7 @@ class Cursor:
         """
         columns = self._check_has_rows().shape.columns
         return self._fetch_received(
-            lambda schema, rows: to_pandas(natural_table(columns, schema, rows, exact=exact, for_pandas=True), columns)
+            lambda schema, rows: to_pandas(natural_table(columns, schema, rows, exact=exact, for_pandas=True), columns, exact=exact)
         )
 
     def pl(self, *, exact: bool = False) -> "polars.DataFrame":

@@ -91,11 +91,12 @@ def ingest(
     key = (primary_key,) if isinstance(primary_key, str) else tuple(primary_key)
     schema = "pg_temp" if temporary else db_schema_name
     qualifier = "" if schema is None else f"{quoted(schema)}."
-    table, source, kept = qualifier + quoted(table_name), data, None
+    table, source = qualifier + quoted(table_name), data
+    kept: Callable[[str], KeptTypes] | None = None
     if not isinstance(data, text_rows.GuessedSource):
         source = TableSource(data, what="what is ingested", index=index, keep_types=keep_types, truncate_nanoseconds=truncate_nanoseconds)
         if keep_types and mode not in _OF_EXISTING:
-            kept = KeptTypes(data, source.arrow_schema, source.table, qualifier)
+            kept = partial(KeptTypes, data, source.arrow_schema, source.table, qualifier)
     retries = Retries(ATTEMPTS_MAX, _PAUSE_SECONDS)
     while True:
         given = Given(source, progress=progress)
@@ -134,15 +135,16 @@ def _run(
     mode: str,
     key: tuple[str, ...],
     given: Given,
-    kept: "KeptTypes | None",
+    kept_types: "Callable[[str], KeptTypes] | None",
 ) -> int:
     names = [name for name, _ in source.columns]
+    kept = kept_types(_rows(connection, "SELECT current_user")[0][0]) if kept_types else None
     for text in kept.statements if kept else ():
         _create_type(connection, text)
     for text in _create_statements(table, source, mode, key, kept):
         connection.run_statement(text, ())
     zones = time_zones(source.arrow_schema)
-    for name, column_type, *_ in _show(connection, f"COLUMNS FROM {table}") if zones else ():
+    for name, column_type, *_ in _rows(connection, f"SHOW COLUMNS FROM {table}") if zones else ():
         check_zone(name, zones.get(name), column_type)
     with explaining_old_nodes(is_upsert=mode == "upsert"):
         result = connection.run_statement(copy_text(table, names, is_upsert=mode == "upsert"), (), (given,)).next_result()
@@ -162,14 +164,14 @@ def _create_type(connection: IngestConnection, statement: str) -> None:
     connection.run_statement("RELEASE _dsdb_type", ())
 
 
-def _show(connection: IngestConnection, what: str) -> list[tuple[Any, ...]]:
-    result = connection.run_statement(f"SHOW {what}", ()).next_result()
+def _rows(connection: IngestConnection, query: str) -> list[tuple[Any, ...]]:
+    result = connection.run_statement(query, ()).next_result()
     if isinstance(result, Streamed):
         rows: list[tuple[Any, ...]] = []
         while (batch := result.next_batch()) is not None:
             rows += zip(*(column.to_pylist() for column in batch.columns))
         return rows
-    assert result is not None, "SHOW gives rows"
+    assert result is not None, "a query gives rows"
     return [tuple(row) for row in result.rows]
 
 

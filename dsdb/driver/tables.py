@@ -12,6 +12,7 @@ Invariants:
 
 import re
 import sys
+import uuid
 import warnings
 from collections.abc import Iterator
 from types import FrameType
@@ -235,8 +236,12 @@ def _pandas_table(frame: Any, keeps_structs: bool) -> "pa.Table":
 
     places = [place for place, kind in enumerate(frame.dtypes) if kind == "object" and _has_dicts(frame.iloc[:, place])]
     places = [place for place in places if not (keeps_structs and _are_structs(frame.iloc[:, place]))]
-    if places:
-        frame = frame.copy(deep=False)
+    frame = frame.copy(deep=False)
+    for place, kind in enumerate(frame.dtypes):
+        if kind == "object" and _has_uuid_lists(column := frame.iloc[:, place]):
+            # pyarrow converts single UUIDs, but not their lists.
+            lists = [None if is_null else [getattr(item, "bytes", item) for item in items] for items, is_null in zip(column, column.isna())]
+            frame.isetitem(place, pd.arrays.ArrowExtensionArray(pa.array(lists, pa.list_(pa.binary(16)))))
     for place in places:
         column = frame.iloc[:, place]
         texts = [None if is_null else json_text(value) for value, is_null in zip(column, column.isna())]
@@ -245,6 +250,19 @@ def _pandas_table(frame: Any, keeps_structs: bool) -> "pa.Table":
     for place in places:
         table = table.set_column(place, table.field(place).with_metadata(JSON_TEXTS), table.column(place))
     return table
+
+
+def _has_uuid_lists(column: Any) -> bool:
+    """Return whether a column has lists, and the first of their items is a UUID."""
+    import numpy as np
+
+    for items in column:
+        if isinstance(items, list | np.ndarray):
+            if (first := next((item for item in items if item is not None), None)) is not None:
+                return isinstance(first, uuid.UUID)
+        elif items is not None:
+            break
+    return False
 
 
 def _are_structs(column: Any) -> bool:

@@ -41,7 +41,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 WHOLE_PAGES = (
     *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "guides/changefeeds.md"),
-    *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md", "guides/regions.md"),
+    *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md", "guides/notebook.md", "guides/regions.md"),
 )
 """Pages whose examples build on each other."""
 RUN_ELSEWHERE = (

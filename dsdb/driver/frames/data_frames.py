@@ -92,7 +92,7 @@ def _column(pandas: ModuleType, column: "pa.ChunkedArray", described: Column) ->
         return uuid_objects(pandas, column)
     if type_.name is TypeName.DECIMAL and not pa.types.is_decimal(kind):
         return pandas.Series([None if value is None else Decimal(value) for value in column.to_pylist()], dtype=object)
-    if pa.types.is_nested(kind) and any(map(_has_null_and_nan, leaves_of(column))):
+    if pa.types.is_nested(kind) and any(map(has_null_and_nan, leaves_of(column))):
         return pandas.Series([_objects(value, lambda item: item) for value in column.to_pylist()], dtype=object)
     if not column.null_count:
         return None
@@ -100,7 +100,7 @@ def _column(pandas: ModuleType, column: "pa.ChunkedArray", described: Column) ->
         made, empty = pandas.arrays.IntegerArray, 0
     elif pa.types.is_boolean(kind):
         made, empty = pandas.arrays.BooleanArray, False
-    elif _has_null_and_nan(column):
+    elif has_null_and_nan(column):
         made, empty = pandas.arrays.FloatingArray, 0.0
     else:
         return None
@@ -113,7 +113,8 @@ def uuid_objects(pandas: ModuleType, column: "pa.ChunkedArray") -> Any:
     return pandas.Series([_objects(value, lambda item: uuid.UUID(bytes=item)) for value in column.to_pylist()], dtype=object)
 
 
-def _has_null_and_nan(values: "pa.ChunkedArray") -> bool:
+def has_null_and_nan(values: "pa.ChunkedArray") -> bool:
+    """Tell whether a column has floats among which NaN cannot stand for NULL."""
     import pyarrow as pa
     import pyarrow.compute as pc
 

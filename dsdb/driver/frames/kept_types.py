@@ -5,8 +5,8 @@
     uint8                   CREATE DOMAIN "frame uint8 e3a7…" AS smallint CHECK (VALUE BETWEEN 0 AND 255)
     pandas' Int64           CREATE DOMAIN "frame nullable 41f0…" AS bigint
 
-The name says what the frame had, and ends in a hash of the definition, so that tables share equal types.  Databases store these names, so
-their words must keep their meanings.
+The name says what the frame had, and ends in a hash of the definition and the owner.  So a user's tables share equal types, but do not
+depend on those of other users.  Databases store these names, so their words must keep their meanings.
 
 Not here: the conversion of results back to these types (`natural_types`, `natural_frames`).
 """
@@ -51,9 +51,9 @@ class KeptTypes:
     columns: their names in SQL.  statements: those that create them, in order; a type may exist already.
     """
 
-    def __init__(self, data: Any, schema: pa.Schema, table: pa.Table | None, qualifier: str) -> None:
+    def __init__(self, data: Any, schema: pa.Schema, table: pa.Table | None, qualifier: str, owner: str) -> None:
         """data: what the user gave; table: its rows, unless it streams; qualifier: the quoted SQL schema with its dot, or nothing."""
-        self._qualifier = qualifier
+        self._qualifier, self._owner = qualifier, owner
         self.statements: list[str] = []
         self.columns: list[str] = []
         libraries = {base.__module__.partition(".")[0] for base in type(data).__mro__}
@@ -100,7 +100,8 @@ class KeptTypes:
         return f"lists {depth} {item}" if depth and _JSON_ITEMS.fullmatch(item) else "", plain
 
     def _define(self, what: str, words: str, definition: str) -> str:
-        name = f"frame {words} {hashlib.sha256(definition.encode()).hexdigest()[:12]}"[:_NAME_LETTERS_MAX]
+        digest = hashlib.sha256(f"{self._owner} {definition}".encode()).hexdigest()
+        name = f"frame {words} {digest[:12]}"[:_NAME_LETTERS_MAX]
         written = self._qualifier + quoted_name(name)
         if (statement := f"CREATE {what} {written} AS {definition}") not in self.statements:
             self.statements.append(statement)

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
-from dsdb.driver.frames.data_frames import library, pandas_frame, polars_frame, uuid_objects
+from dsdb.driver.frames.data_frames import has_null_and_nan, library, pandas_frame, polars_frame, uuid_objects
 from dsdb.driver.frames.kept_types import Kept, kept_of
+from dsdb.errors import DataError
 from dsdb.protocol.messages import Column
+from dsdb.sql.rows.nested_leaves import leaves_of
 from dsdb.storage.datum import Kind
 
 if TYPE_CHECKING:
@@ -34,12 +36,16 @@ def to_polars(table: pa.Table, columns: Sequence[Column]) -> "pl.DataFrame":
     return frame.with_columns([frame[name].cast(enum) for name, enum in enums.items()]) if enums else frame
 
 
-def to_pandas(table: pa.Table, columns: Sequence[Column], *, always_nullable: bool = False) -> "pd.DataFrame":
+def to_pandas(table: pa.Table, columns: Sequence[Column], *, exact: bool = False, always_nullable: bool = False) -> "pd.DataFrame":
     """Convert a result with the types for pandas.  Raises DataError.
 
+    exact: refuse floats among which NULL could not be told from NaN.
     always_nullable: integers and booleans get nullable types even without a NULL, so that all parts of a result have the same.
     """
     pandas = library("pandas", "df")
+    for name, each in zip(table.column_names, table.columns):
+        if exact and any(map(has_null_and_nan, leaves_of(each))):
+            raise DataError(f'column "{name}" has NaNs, and NULLs that would become NaN', sqlstate="22003", hint="Use fetch_df() or pl().")
     return pandas_frame(table, columns, lambda values, column: _column(pandas, values, column, always_nullable))
 
 

@@ -66,7 +66,10 @@ def natural_table(
         try:
             chunks = list(map(converter.convert, values.chunks))
         except _NarrowTypeError:
-            chunks = list(map(converter._replace(is_widest=True).convert, values.chunks))
+            if for_pandas and _are_unsigned(values):
+                chunks = values.cast(pa.uint64()).chunks
+            else:
+                chunks = list(map(converter._replace(is_widest=True).convert, values.chunks))
         converted.append(pa.chunked_array(chunks))
     return pa.Table.from_arrays(converted, names=schema.names)
 
@@ -89,6 +92,11 @@ def natural_stream(
     """Convert a stream, whose first batch decides on the depth of lists.  Raises DataError, also later."""
     schema, shaped = for_clients(_with_plain_decimals(columns), schema, iter(batches))
     return _converted(columns, _empty(schema), exact, False).schema, (_converted(columns, batch, exact, False) for batch in shaped)
+
+
+def _are_unsigned(values: pa.ChunkedArray) -> bool:
+    """Tell whether a column has the type that an ingest gives to uint64, and only such values."""
+    return bool(values.type == pa.decimal128(20, 0) and pc.min(values).as_py() >= 0 and pc.max(values).as_py() < 2**64)
 
 
 def _empty(schema: pa.Schema) -> pa.RecordBatch:
@@ -187,7 +195,7 @@ class _Converter(NamedTuple):
         for text in texts.filter(doubtful).unique().to_pylist():
             if Decimal(text) != Decimal(repr(float(text))):
                 raise DataError(
-                    f'column "{self.column.name}" has the number {text:.60}, which would become the float {float(text)}',
+                    f'column "{self.column.name}" has the number {Decimal(text):.40g}, which would become the float {float(text)}',
                     sqlstate="22003",
                     hint="Round it, or use fetch_df() or fetch_arrow_table(), which keep all digits.",
                 )

@@ -1,0 +1,199 @@
+"""`df`, `pl` and `arrow` return types that compute, lose only what the manual says, and their frames can be stored again."""
+
+import asyncio
+import datetime as dt
+import uuid
+from collections.abc import Iterator
+from decimal import Decimal
+
+import duckdb
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pytest
+
+import dsdb
+from bench import frames
+from dsdb.driver.connection import Connection
+from dsdb.driver.frames.natural_types import natural_batch, natural_schema
+from dsdb.protocol.messages import Column
+from dsdb.session.native.answer import ArrowMessages
+from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
+from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, INTERVAL, UUID
+
+KEY = uuid.UUID("01234567-89ab-cdef-0123-456789abcdef")
+MANY = "SELECT n::numeric / 2 AS x FROM generate_series(1, 300) n"
+
+
+@pytest.fixture(scope="module")
+def connection() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as opened:
+        opened.execute("CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TYPE part AS (n numeric, i interval, u uuid)")
+        yield opened
+
+
+@pytest.fixture(autouse=True)
+def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    encode = ArrowMessages.of
+    monkeypatch.setattr(ArrowMessages, "of", lambda self, batch, _: encode(self, batch, 500))
+
+
+@pytest.mark.long
+def test_operations_that_work_on_the_frames_of_duckdb_work_on_ours(connection: Connection) -> None:
+    connection.execute(frames.SALES)
+    with duckdb.connect() as theirs:
+        theirs.execute(frames.SALES)
+        wanted = frames.working_operations(theirs)
+    assert len(wanted) > 800
+    assert not wanted - frames.working_operations(connection)
+
+
+@pytest.mark.parametrize(
+    ("expression", "dtype", "polars_type", "value"),
+    [
+        ("sum(9007199254740993)", "int64", pl.Int64, 2**53 + 1),
+        ("7::numeric(38,0)", "int64", pl.Decimal(38, 0), 7),
+        ("18446744073709551615::numeric(20,0)", "uint64", pl.Decimal(20, 0), 2**64 - 1),
+        ("'9.5'::text::numeric", "float64", pl.Float64, 9.5),
+        ("1.25::numeric(60,2)", "float64", pl.Float64, 1.25),
+        ("INTERVAL '1 month -1 hour'", "timedelta64[us]", pl.Duration("us"), dt.timedelta(days=30, hours=-1)),
+        ("'glad'::mood", "category", pl.Enum(["sad", "glad"]), "glad"),
+        ("ARRAY[INTERVAL '1 day']", "object", pl.List(pl.Duration("us")), [dt.timedelta(days=1)]),
+    ],
+)
+def test_each_library_gets_its_own_types(connection: Connection, expression: str, dtype: str, polars_type: object, value: object) -> None:
+    for limit in (1, 0):
+        query = f"SELECT {expression} AS x LIMIT {limit}"
+        one, other = connection.execute(query).df()["x"], connection.execute(query).pl()["x"]
+        assert (str(one.dtype), one.tolist()) == (dtype if limit else dtype.removeprefix("u"), [value] * limit)
+        assert (other.dtype, other.to_list()) == (polars_type, [value] * limit)
+
+
+def test_a_decimal_becomes_the_nearest_float(connection: Connection) -> None:
+    query = "SELECT (n * 0.07)::numeric(9,2), (n * 0.07)::numeric(38,30) FROM generate_series(-150, 150) n"
+    assert connection.execute(query).df(exact=True).to_numpy().tolist() == [list(map(float, row)) for row in connection.execute(query)]
+
+
+@pytest.mark.parametrize(
+    "values", ["(1 / 3.0)", "(90071992547409.931)", "(INTERVAL '1 year')", "(ARRAY[1 / 3.0])", "('NaN'::real), (NULL)"]
+)
+def test_exact_refuses_each_loss_and_keeps_the_rows(connection: Connection, values: str) -> None:
+    cursor = connection.execute(f"VALUES {values}")
+    with pytest.raises(dsdb.DataError, match='column "column1"'):
+        cursor.df(exact=True)
+    assert len(cursor.df()) == cursor.rowcount
+
+
+@pytest.mark.parametrize("value", ["1e400", "INTERVAL '2000000000 days'", "DATE '300000-01-01'", "TIME '24:00'"])
+def test_values_beyond_the_types_of_pandas_are_refused(connection: Connection, value: str) -> None:
+    cursor = connection.execute(f"SELECT {value}")
+    with pytest.raises(dsdb.DataError):
+        cursor.df()
+
+
+def test_a_late_large_sum_widens_a_whole_result_and_fails_a_stream(connection: Connection) -> None:
+    query = f"SELECT sum({2**55}) OVER (ORDER BY n) AS x FROM generate_series(1, 300) n ORDER BY n"
+    assert connection.execute(query).arrow()["x"].to_pylist() == [n * 2**55 for n in range(1, 301)]
+    assert connection.execute(query).df()["x"].iloc[-1] == 300.0 * 2**55
+    with pytest.raises(pa.ArrowException, match="more than 64 bits"):
+        pa.table(connection.execute(query))
+
+
+def test_each_slice_of_a_batch_gets_the_schema_of_its_columns() -> None:
+    types = {"n": COMPUTED_NUMERIC, "i": INTERVAL, "u": UUID}
+    columns, rows = [Column(*each) for each in types.items()], [(None, None, None), (Decimal("0.5"), (0, 1, 2), KEY.bytes)]
+    batch = batch_of_rows(rows, [ResultColumn(*each) for each in types.items()])
+    for place, wanted in enumerate([dict.fromkeys(types), {"n": 0.5, "i": dt.timedelta(1, 0, 2), "u": str(KEY)}]):
+        converted = natural_batch(columns, batch.slice(place, 1))
+        assert (converted.schema, converted.to_pylist()) == (natural_schema(columns), [wanted])
+
+
+def test_other_libraries_read_a_cursor(connection: Connection) -> None:
+    assert pl.DataFrame(connection.execute(MANY))["x"].sum() == 22_575
+    with duckdb.connect() as other:
+        other.register("result", connection.execute(MANY))
+        assert other.execute("SELECT sum(x) FROM result").fetchall() == [(22_575,)]
+    reader = pa.RecordBatchReader.from_stream(cursor := connection.execute(MANY))
+    cursor.execute("SELECT 1.5::float8 AS x")
+    with pytest.raises(pa.ArrowException, match="another cursor"):
+        reader.read_all()
+
+
+def test_an_ingested_cursor_keeps_all_digits(connection: Connection) -> None:
+    query = "SELECT n / 3.0 AS x FROM generate_series(1, 300) n"
+    connection.cursor().adbc_ingest("thirds", connection.execute(query))
+    assert connection.execute("TABLE thirds ORDER BY x").fetchall() == connection.execute(query).fetchall()
+
+
+def test_each_fetch_can_be_appended_to_an_equal_table(connection: Connection) -> None:
+    connection.execute(f"""
+        CREATE TABLE fetched (n numeric, p numeric(8,2), u uuid, us uuid[], i interval, d date, m mood, r part, ns numeric[]);
+        INSERT INTO fetched VALUES (9.5, 0.3, '{KEY}', '{{NULL,{KEY}}}', '-25 hours', '2024-02-29', 'glad', '(1.5,1 day,{KEY})', '{{1.5}}');
+        INSERT INTO fetched DEFAULT VALUES""")
+    for method in ("df", "pl", "arrow", "fetch_df", "fetch_polars", "fetch_arrow_table"):
+        connection.cursor().adbc_ingest("fetched", getattr(connection.execute("TABLE fetched"), method)(), "append")
+    assert connection.execute("SELECT count(*) FROM fetched GROUP BY n, p, u, us, i, d, m, r, ns").fetchall() == [(64,), (64,)]
+
+
+@pytest.mark.long
+def test_all_kept_types_come_back(connection: Connection) -> None:
+    for frame in (frames.pandas_types(), frames.polars_types()):
+        frames.assert_comes_back(connection, frame)
+
+
+def test_kept_types_and_an_index_pass_through_queries(connection: Connection) -> None:
+    columns = {"n": pd.array([200, None], "UInt8"), "size": pd.Categorical(["L", "S"], ["S", "M", "L"]), "box": [{"w": 1}, {"w": 2}]}
+    frame = pd.DataFrame(columns | {"any": [{"a": 1}, {"b": [2]}]}, pd.Index(["a", "b"], name="key"))
+    for _ in range(2):
+        connection.cursor().adbc_ingest("kept", frame, "replace", keep_types=True)
+    connection.execute("CREATE TABLE copied AS SELECT * FROM kept WHERE (box).w > 0")
+    pd.testing.assert_frame_equal(connection.execute("TABLE copied ORDER BY size DESC").df().set_index("key"), frame)
+    assert connection.execute("SELECT n + n AS n FROM kept WHERE key = 'a'").df()["n"].tolist() == [400]
+    with pytest.raises(dsdb.IntegrityError):
+        connection.execute("UPDATE kept SET n = 256")
+
+
+def test_a_value_beyond_a_kept_type_widens_it(connection: Connection) -> None:
+    connection.cursor().adbc_ingest("seconds", pa.table({"at": pa.array([0], pa.timestamp("s"))}), keep_types=True)
+    connection.execute("UPDATE seconds SET at = at + INTERVAL '0.5 seconds'")
+    assert connection.execute("TABLE seconds").df()["at"].tolist() == [pd.Timestamp(500, unit="ms")]
+
+
+def test_nanoseconds_are_truncated_only_on_request(connection: Connection) -> None:
+    table = pa.table({"at": pa.array([-1, 1999, None], pa.timestamp("ns")), "took": pa.array([-1, 1999, None], pa.duration("ns"))})
+    with pytest.raises(dsdb.DataError, match="truncate_nanoseconds=True"):
+        connection.cursor().adbc_ingest("fine", table)
+    connection.cursor().adbc_ingest("fine", table, truncate_nanoseconds=True)
+    assert [each.cast("int64").to_pylist() for each in connection.execute("TABLE fine ORDER BY 1").arrow().columns] == [[-1, 1, None]] * 2
+
+
+@pytest.mark.filterwarnings("ignore:pandas only supports")
+def test_the_functions_of_pandas_join_a_transaction_or_name_the_way(connection: Connection) -> None:
+    frame = pd.DataFrame({"x": [9.5, 100, 20]})
+    connection.execute("CREATE TABLE prices (x numeric)")
+    connection.execute("BEGIN")
+    frame.to_sql("prices", connection.frames, index=False, if_exists="append")
+    assert pd.read_sql("prices", connection.frames)["x"].sum() == 129.5
+    assert pd.read_sql("SELECT x FROM prices WHERE x > ?", connection, params=[10])["x"].sum() == 120
+    connection.rollback()
+    for other in (connection, connection.adbc):
+        with pytest.raises(dsdb.Error, match=r"connection\.frames"), connection.transaction():
+            frame.to_sql("prices", other, index=False, if_exists="append")
+    assert connection.execute("TABLE prices").df().empty
+
+
+def test_the_async_driver_has_the_same_frames() -> None:
+    async def run() -> None:
+        async with await dsdb.connect_async(autocommit=True) as connection:
+            frame = pl.DataFrame({"n": pl.Series([7], dtype=pl.UInt8)})
+            await connection.cursor().adbc_ingest("small", frame, keep_types=True)
+            cursor = await connection.execute("TABLE small")
+            assert "<td>7</td>" in cursor._repr_html_()
+            assert pl.DataFrame(cursor).schema == frame.schema
+            for method in ("df", "pl", "arrow"):
+                cursor = await connection.execute(MANY)
+                with pytest.raises(dsdb.InterfaceError, match=r"await cursor\.arrow"):
+                    pa.table(cursor)
+                assert (await getattr(cursor, method)(exact=True))["x"].to_numpy().sum() == 22_575
+
+    asyncio.run(run())
