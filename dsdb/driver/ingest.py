@@ -92,11 +92,10 @@ def ingest(
     schema = "pg_temp" if temporary else db_schema_name
     qualifier = "" if schema is None else f"{quoted(schema)}."
     table, source = qualifier + quoted(table_name), data
-    kept: Callable[[str], KeptTypes] | None = None
     if not isinstance(data, text_rows.GuessedSource):
         source = TableSource(data, what="what is ingested", index=index, keep_types=keep_types, truncate_nanoseconds=truncate_nanoseconds)
-        if keep_types and mode not in _OF_EXISTING:
-            kept = partial(KeptTypes, data, source.arrow_schema, source.table, qualifier)
+    makes_types = keep_types and mode not in _OF_EXISTING
+    kept = (lambda owner: KeptTypes(data, source.arrow_schema, source.table, qualifier, owner)) if makes_types else None
     retries = Retries(ATTEMPTS_MAX, _PAUSE_SECONDS)
     while True:
         given = Given(source, progress=progress)
