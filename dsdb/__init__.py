@@ -11,9 +11,10 @@ PYTEST_DONT_REWRITE: without this word, pytest warns if a program has imported d
 """
 
 import contextlib
+import importlib
 import os
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from dsdb.driver.typeobjects import (
     BINARY,
@@ -71,21 +72,25 @@ def connect(
     autocommit: bool | None = None,
     password: str | None = None,
     tenant: "Tenant | None" = None,
+    **options: Any,
 ) -> "Connection":
-    """Connect to a cluster (a dsdb:// URL), to an embedded database in a directory (a path), or to one in memory (None).
+    """Connect to a cluster (a dsdb:// or postgresql:// URL), to an embedded database in a directory (a path), or to one in memory (None).
 
     Without `autocommit=True` the first statement begins a transaction, and `commit()` ends it.  Without `password`, it comes from the URL,
     from DSDB_PASSWORD or from ~/.pgpass.  tenant: a table's name, or a tuple of that and values of its first key columns; if possible,
     the connection goes to the node that serves these rows.
+
+    options: host, port, user, dbname and any option of a URL, whose values they replace.  paramstyle="pyformat" takes psycopg's `%s`;
+    row_factory is one of `dsdb.rows`; discover_nodes=True also uses the nodes that the URL does not name; dialect="duckdb" reads its SQL.
     """
     defer_imports()
     import_without_collections("dsdb.driver.connection")
     from dsdb.driver.connection import connect_to
     from dsdb.driver.io import BLOCKING
-    from dsdb.driver.target import target_of
+    from dsdb.driver.target import parse_target
     from dsdb.driver.tenants import at_leaseholder
 
-    connection = connect_to(parsed := target_of(target, autocommit=autocommit, password=password))
+    connection = connect_to(parsed := parse_target(target, autocommit=autocommit, password=password, **options))
     return connection if tenant is None else at_leaseholder(connection, tenant, parsed, BLOCKING)
 
 
@@ -95,12 +100,13 @@ async def connect_async(
     autocommit: bool | None = None,
     password: str | None = None,
     tenant: "Tenant | None" = None,
+    **options: Any,
 ) -> "AsyncConnection":
     """Connect as `connect` does, for use in asyncio or trio."""
     defer_imports()
     with _needing_async_extra("connect_async()"):
         from dsdb.driver.aio.connection import connect_async as connect_driver
-    return await connect_driver(target, autocommit=autocommit, password=password, tenant=tenant)
+    return await connect_driver(target, autocommit=autocommit, password=password, tenant=tenant, **options)
 
 
 @contextlib.contextmanager
@@ -114,7 +120,9 @@ def _needing_async_extra(what: str) -> Iterator[None]:
 
 
 def __getattr__(name: str) -> object:
-    """Load the pools and the classes of ranges at their first use."""
+    """Load the pools, the row factories and the classes of ranges at their first use."""
+    if name == "rows":
+        return importlib.import_module("dsdb.rows")
     if name in ("Range", "Multirange"):
         from dsdb.sql.types.ranges import values
 

@@ -11,10 +11,30 @@ Exception ─┬─ Warning
                                        ├─ InternalError        a bug or damaged data
                                        ├─ ProgrammingError     a wrong statement
                                        └─ NotSupportedError    a missing feature
+
+Each SQLSTATE also has a subclass of one of these, named as in psycopg, such as UniqueViolation.  It is created at its first use.
 """
 
+import functools
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any, NamedTuple, Self
+
+
+class Diagnostic(NamedTuple):
+    """The fields of an error under psycopg's names."""
+
+    sqlstate: str | None
+    message_primary: str
+    message_detail: str | None
+    message_hint: str | None
+    statement_position: str | None
+    context: str | None
+    schema_name: str | None
+    table_name: str | None
+    column_name: str | None
+    constraint_name: str | None
+    severity: str = "ERROR"
 
 
 class Warning(Exception):  # noqa: A001, N818, RUF100
@@ -26,10 +46,20 @@ class Error(Exception):
 
     sqlstate: five characters, as in PostgreSQL, or None.  detail, hint: more text, or None.
     position: the place in the statement, in characters from 1, or None.
+    line: the statement's line at that place with a caret below it, or None.  Tracebacks show it as a note.
     schema_name, table_name, column_name, constraint_name: what a violated constraint is about, as in psycopg's `diag`, or None.
     context: the calls of functions in which it arose, a line for each, or None.
     rows_done: how many rows of an `executemany` in autocommit are committed; the later ones are not, unless the SQLSTATE is 40003.
     """
+
+    sqlstate: str | None = None
+    line: str | None = None
+
+    def __new__(cls, *arguments: Any, **fields: Any) -> Self:
+        """Choose the subclass for the SQLSTATE, as OSError does for an errno."""
+        kind: Any = _class_of(fields["sqlstate"]) if fields.get("sqlstate") else cls
+        error: Self = super().__new__(kind if issubclass(kind, cls) else cls, *arguments)
+        return error
 
     def __init__(
         self,
@@ -42,7 +72,7 @@ class Error(Exception):
     ) -> None:
         super().__init__(message)
         self.message = message
-        self.sqlstate = sqlstate
+        self.sqlstate = sqlstate or type(self).sqlstate
         self.detail = detail
         self.hint = hint
         self.position = position
@@ -52,6 +82,13 @@ class Error(Exception):
         self.constraint_name: str | None = None
         self.context: str | None = None
         self.rows_done: int | None = None
+
+    @property
+    def diag(self) -> Diagnostic:
+        """The fields under psycopg's names."""
+        position = None if self.position is None else str(self.position)
+        names = self.schema_name, self.table_name, self.column_name, self.constraint_name
+        return Diagnostic(self.sqlstate, self.message, self.detail, self.hint, position, self.context, *names)
 
     def __str__(self) -> str:
         parts = [self.message]
@@ -112,11 +149,10 @@ class IdleTransactionEnded(OperationalError, ProgrammingError):
     """The node ended the session because its transaction was idle for too long."""
 
 
-_BY_SQLSTATE: dict[str, type[DatabaseError]] = {
-    "40001": SerializationFailure,
+_CLASSES: dict[str, type[DatabaseError]] = {"40001": SerializationFailure, "40003": UnknownOutcome, "25P03": IdleTransactionEnded}
+"""The class of each SQLSTATE that was used so far."""
+_BASES: dict[str, type[DatabaseError]] = {
     "40P01": SerializationFailure,
-    "40003": UnknownOutcome,
-    "25P03": IdleTransactionEnded,
     "25P04": OperationalError,
     "22": DataError,
     "23": IntegrityError,
@@ -137,15 +173,54 @@ _BY_SQLSTATE: dict[str, type[DatabaseError]] = {
     "42": ProgrammingError,
     "XX": InternalError,
 }
-"""Exception classes by SQLSTATE, or by its first two characters.  All others are a DatabaseError."""
+"""Base classes by SQLSTATE, or by its first two characters.  All others are a DatabaseError."""
+
+
+@functools.cache
+def _class_names() -> dict[str, str]:
+    """Return the name of each SQLSTATE's class.  Four conditions of external routines repeat other names, so theirs end in Ext."""
+    from dsdb.sql.condition_names import CONDITION_NAMES
+
+    suffixes = dict.fromkeys(("38002", "38003", "38004", "39004"), "Ext") | {"XX000": "_"}
+    return {code: name.title().replace("_", "") + suffixes.get(code, "") for code, name in CONDITION_NAMES.items()}
+
+
+def _class_of(sqlstate: str) -> type[DatabaseError]:
+    if sqlstate in _CLASSES:
+        return _CLASSES[sqlstate]
+    base = _BASES.get(sqlstate) or _BASES.get(sqlstate[:2]) or DatabaseError
+    if (name := _class_names().get(sqlstate)) is None:
+        return base
+    # Threads that create the class at the same time must all get the first one.
+    return _CLASSES.setdefault(sqlstate, type(name, (base,), {"sqlstate": sqlstate, "__doc__": f"SQLSTATE {sqlstate}."}))
+
+
+def lookup(sqlstate: str) -> type[DatabaseError]:
+    """Return the class for a SQLSTATE such as 23505, or for a condition such as unique_violation.  Raises KeyError."""
+    wanted = sqlstate.replace("_", "").upper()
+    for code, name in _class_names().items():
+        if wanted in (code, name.rstrip("_").upper()):
+            return _class_of(code)
+    raise KeyError(sqlstate)
+
+
+def __getattr__(name: str) -> type[DatabaseError]:
+    """Return the class of a SQLSTATE by its name."""
+    if not name[:1].isupper() or name not in _class_names().values():
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    kind = globals()[name] = lookup(name)
+    return kind
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *_class_names().values()})
 
 
 def error_of(
     sqlstate: str, message: str, *, detail: str | None = None, hint: str | None = None, position: int | None = None
 ) -> DatabaseError:
     """Return the exception for a SQLSTATE."""
-    kind = _BY_SQLSTATE.get(sqlstate) or _BY_SQLSTATE.get(sqlstate[:2]) or DatabaseError
-    return kind(message, sqlstate=sqlstate, detail=detail, hint=hint, position=position)
+    return DatabaseError(message, sqlstate=sqlstate, detail=detail, hint=hint, position=position)
 
 
 @contextmanager

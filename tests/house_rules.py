@@ -37,6 +37,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.kv",), "requests, errors and descriptors of ranges; names Raft's replica ids"),
     (("dsdb.raft", "dsdb.config"), "the consensus core, which knows nothing; the limits of each layer"),
     (("dsdb.env", "dsdb.worker"), "ports to the world; the program of the processes that run users' Python"),
+    (("dsdb.rows",), "the row factories that users give to the driver"),
     (("dsdb.errors",), "the exceptions of PEP 249, which the driver and files raise"),
     (("dsdb.tls",), "certificates and encryption without a socket, for nodes and for the driver"),
     (("dsdb.sql.statements",), "takes a statement through planning, attempts and the commit; sql knows no node, range or socket"),

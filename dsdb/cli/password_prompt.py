@@ -15,9 +15,9 @@ def connect(target: "Target | str") -> "Connection":
 
     from dsdb.driver.connection import connect_to
     from dsdb.driver.passwords import NoPasswordError, Password
-    from dsdb.driver.target import target_of
+    from dsdb.driver.target import parse_target
 
-    parsed = target_of(target, autocommit=True) if isinstance(target, str) else target
+    parsed = parse_target(target, autocommit=True) if isinstance(target, str) else target
     # A superuser with this name does not wait for admission.
     parsed = msgspec.structs.replace(parsed, options={"application_name": "dsdb cli"} | parsed.options)
     try:

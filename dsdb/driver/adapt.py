@@ -11,7 +11,7 @@
     list       array of its items' type, nested or not      tuple, NumPy's array          the same
     None       UNKNOWN                                      tables (`dsdb.driver.tables`) are sent after the statement
 
-Subclasses are converted as their base class, and NumPy's scalars as the Python value that they hold.
+Subclasses are converted as their base class, and NumPy's scalars as the Python value that they hold.  pandas' NA and NaT are NULL.
 """
 
 import datetime
@@ -19,6 +19,7 @@ import decimal
 import ipaddress
 import itertools
 import json
+import sys
 import uuid
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -247,7 +248,7 @@ def plain_value(value: Any) -> Any:
             return value.tolist()
         if hasattr(value, "item") and type(plain := value.item()) in _DUMPERS:
             return plain
-    return value
+    return None if value is getattr(sys.modules.get("pandas"), "NA", None) else value
 
 
 def _dump_other(value: Any) -> tuple[int, Any]:

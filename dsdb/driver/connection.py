@@ -36,7 +36,7 @@ from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.failover.restoring import held_by, restore, setting_statements, state_lost
 from dsdb.driver.frames.adbc import TO_SQL_HINT, AdbcConnection, FramesConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
-from dsdb.driver.hosts import open_wire
+from dsdb.driver.hosts import learn_nodes, open_wire
 from dsdb.driver.io import BLOCKING, Backoff, Io, is_overload
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.notifications.waiting import Notifications
@@ -49,11 +49,11 @@ from dsdb.driver.outcomes import (
     lost_in_transaction,
     lost_reading,
 )
-from dsdb.driver.parameters.names import Parameters
+from dsdb.driver.parameters.names import NO_PARAMETERS, Parameters
 from dsdb.driver.parameters.pipelines import Runs, encode_pipeline, packed
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
 from dsdb.driver.statement_text import has_several, may_commit
-from dsdb.driver.target import Target, target_of
+from dsdb.driver.target import RowFactory, Target, parse_target
 from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, TransactionBlock, run_with_retries
 from dsdb.driver.typeobjects import ConnectionExtensions
 from dsdb.driver.wire import FAIL_TRANSACTION, NoticeText, Wire, WireClosedError
@@ -94,6 +94,8 @@ class Connection(ConnectionExtensions, Notifications):
         self._is_lost = False
         # The last error of a statement, without its traceback.
         self._failure: errors.Error | None = None
+        self._sql = ""  # of the last statement, for the line of an error
+        self.row_factory = target.row_factory  # of new cursors
         self.cancels = 0  # calls of `cancel`
         self.was_refused = False  # a statement has failed with 53000; its pool resets this
         self._reconnects = Backoff()
@@ -101,10 +103,10 @@ class Connection(ConnectionExtensions, Notifications):
 
     # PEP 249
 
-    def cursor(self) -> Cursor:
-        """Return a new cursor."""
+    def cursor(self, *, row_factory: RowFactory | None = None) -> Cursor:
+        """Return a new cursor.  row_factory: one of `dsdb.rows`, instead of the connection's."""
         self._check_open()
-        return Cursor(self)
+        return Cursor(self, row_factory or self.row_factory, self._target.paramstyle)
 
     def close(self) -> None:
         """Close the session.  An open transaction is rolled back.  The cursors cannot be used any more.  Closing twice is allowed."""
@@ -206,7 +208,7 @@ class Connection(ConnectionExtensions, Notifications):
         """Version of that node."""
         return self._wire.welcome.server_version
 
-    def execute(self, sql: str, parameters: Parameters = ()) -> Cursor:
+    def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> Cursor:
         """Run a statement on a new cursor, and return the cursor."""
         return self.cursor().execute(sql, parameters)
 
@@ -325,7 +327,7 @@ class Connection(ConnectionExtensions, Notifications):
                 wire.unreported.note(sql, b"", [], "", in_transaction=True)
             try:
                 streams, data = encode_pipeline(wire, sql, pipeline, begin)
-                self._current_stream = streams[0]
+                self._current_stream, self._sql = streams[0], sql
                 wire.send(data)
                 return self._pipeline_answers(sql, streams, begin)
             except WireClosedError as error:
@@ -442,7 +444,7 @@ class Connection(ConnectionExtensions, Notifications):
             except errors.DatabaseError:
                 wire.side.drop_stream(stream)
                 raise
-            self._current_stream = stream
+            self._current_stream, self._sql = stream, sql
             has_left = False
 
             def sent() -> None:
@@ -488,7 +490,7 @@ class Connection(ConnectionExtensions, Notifications):
             raise
         if type(message) is ErrorMessage:
             self._end_statement(stream)
-            raise self._failed(error_of_message(message))
+            raise self._failed(error_of_message(message, self._sql))
         if (type(message) is Complete or type(message) is Rows) and not message.more:
             self._end_statement(stream)
         return message
@@ -498,6 +500,8 @@ class Connection(ConnectionExtensions, Notifications):
         self._check_open()
         if self._wire.side.unanswered:
             self._wire.abandon()  # a second interruption has prevented that
+        if self._target.known_nodes is not None:
+            learn_nodes(self._wire, self._target.known_nodes)
         if not self._wire.is_usable():
             self._reconnect()
         wire = self._wire
@@ -661,7 +665,8 @@ def connect(
 
     target: a URL for a cluster, a path for a database in a directory, or None for one in memory.  The others: None as in the URL.
     """
-    return connect_to(target_of(target, autocommit=autocommit, database=database, password=password))
+    parsed = parse_target(target, autocommit=autocommit, password=password)
+    return connect_to(parsed if database is None else msgspec.structs.replace(parsed, database=database))
 
 
 def connect_to(target: Target) -> Connection:

@@ -1,7 +1,6 @@
 """Reads libpq's connection strings, such as `host=h1 port=7432 dbname=shop`, and recognises those of other drivers."""
 
 import re
-from urllib.parse import quote, urlencode
 
 from dsdb.errors import InterfaceError
 from dsdb.large_imports import deferrable_pattern
@@ -12,6 +11,7 @@ _KEYS = (
 )
 _LIKE_PAIRS = deferrable_pattern(rf"(?![./~])(?:(?:.*[\s;,:?&])?(?:{_KEYS})\s*=|\w+=[^\s/;]*[\s;]+\w+=)", re.IGNORECASE | re.DOTALL)
 _PAIR = deferrable_pattern(r"\s*([a-z_]+)\s*=\s*(?:'((?:\\.|[^\\'])*)'|(?!')((?:\\.|[^\\\s])*))\s*", re.DOTALL)
+_SETTING = deferrable_pattern(r"\s*(?:-c\s*|--)([\w.-]+)=((?:\\.|[^\\\s])*)", re.DOTALL)
 _HINT = "Write host=HOST port=7432 dbname=DATABASE user=USER, or a dsdb:// URL.  For a directory of this name, begin with ./"
 
 
@@ -20,21 +20,33 @@ def is_like_pairs(text: str) -> bool:
     return _LIKE_PAIRS.match(text) is not None
 
 
-def url_of_pairs(text: str) -> str:
-    """Return the URL for a connection string.  Raises InterfaceError, which never quotes the text, because it may have a password."""
+def read_pairs(text: str) -> dict[str, str]:
+    """Return the pairs of a connection string.  Raises InterfaceError, which never quotes the text, because it may have a password."""
     pairs, at = dict[str, str](), 0
     while at < len(text):
         if (found := _PAIR.match(text, at)) is None or (found[1] != "password" and re.search(r"[;,&][\w ]+=|;$", found[3] or "")):
             raise InterfaceError(f"the connection string cannot be read from character {at + 1} on", hint=_HINT)
         pairs[found[1]], at = re.sub(r"(?s)\\(.)", r"\1", found[2] or found[3] or ""), found.end()
-    hosts, ports = pairs.pop("host", "").split(","), pairs.pop("port", "").split(",")
+    return pairs
+
+
+def addresses_of(hosts: list[str], ports: list[str]) -> list[str]:
+    """Join libpq's lists of hosts and ports to texts of the form host:port.  Raises InterfaceError."""
     if any(host.startswith(("/", "@")) for host in hosts):
         raise InterfaceError("the connection string names a Unix socket, but dsdb's driver uses only TCP", hint=_HINT)
     if len(ports) not in (1, len(hosts)):
         raise InterfaceError(f"the connection string has {len(ports)} ports, expected one, or one for each host", hint=_HINT)
-    addresses = [
-        quote((f"[{host}]" if host.count(":") > 1 else host or "localhost") + (port and f":{port}"), safe="")
+    return [
+        (f"[{host}]" if host.count(":") > 1 else host or "localhost") + (port and f":{port}")
         for host, port in zip(hosts, ports * len(hosts))
     ]
-    user, password, database = [quote(pairs.pop(key, ""), safe="") for key in ("user", "password", "dbname")]
-    return f"dsdb://{user}:{password}@{','.join(addresses)}/{database}?{urlencode(pairs)}"
+
+
+def read_settings(options: str) -> dict[str, str]:
+    """Return the settings in libpq's parameter `options`: `-c name=value` or `--name=value`.  Raises InterfaceError."""
+    settings, at = dict[str, str](), 0
+    while options[at:].strip():
+        if (found := _SETTING.match(options, at)) is None:
+            raise InterfaceError(f"options cannot be read from character {at + 1} on", hint="Write -c name=value for each setting.")
+        settings[found[1].replace("-", "_").lower()], at = re.sub(r"(?s)\\(.)", r"\1", found[2]), found.end()
+    return settings

@@ -13,10 +13,11 @@ from dsdb.driver.giving import Given
 from dsdb.driver.ingest import IngestConnection, ingest
 from dsdb.driver.named_tables import with_variables
 from dsdb.driver.parameters.executemany import ROWS_MAX, run_many, with_table
-from dsdb.driver.parameters.names import Parameters, with_numbered_rows, with_numbers
+from dsdb.driver.parameters.names import NO_PARAMETERS, Parameters, with_numbered_rows, with_numbers
 from dsdb.driver.parameters.pipelines import Runs, packed
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
 from dsdb.driver.statement_text import has_returning
+from dsdb.driver.target import RowFactory
 from dsdb.driver.values import Description
 from dsdb.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
 from dsdb.large_imports import deferrable_imports
@@ -76,12 +77,16 @@ class Cursor:
     """A PEP 249 cursor.
 
     arraysize: the number of rows that `fetchmany` returns by default.  lastrowid: always None, because rows have no such number; use
-    INSERT … RETURNING.
+    INSERT … RETURNING.  row_factory: makes the rows that fetches return (`dsdb.rows`); None for tuples.
 
     Fetch a result either as rows or as Arrow.  Each fetch returns only the rows that were not fetched before.
     """
 
-    def __init__(self, connection: StatementConnection) -> None:
+    def __init__(self, connection: StatementConnection, row_factory: RowFactory | None = None, paramstyle: str = "qmark") -> None:
+        self.row_factory = row_factory
+        self._paramstyle = paramstyle
+        self._maker: tuple[RowFactory, Callable[[Sequence[Any]], Any]] | None = None
+        """The factory that was called for this result, and the function that it returned."""
         self.arraysize = 1
         self.lastrowid = None
         self._connection = connection
@@ -124,17 +129,23 @@ class Cursor:
         return self._row_count
 
     @property
+    def closed(self) -> bool:
+        """Whether `close` was called."""
+        return self._is_closed
+
+    @property
     def statusmessage(self) -> str | None:
         """The command tag of the last statement, for example `INSERT 0 3`."""
         return self._result.tag if self._result is not None else None
 
-    def execute(self, sql: str, parameters: Parameters = ()) -> "Cursor":
+    def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> "Cursor":
         """Run a statement, and return this cursor.
 
         parameters: a list of values for `?` or `$1`, `$2`, …, or a dictionary for `:name` or `%(name)s`.  Values may be tables.
+        With paramstyle="pyformat", a list also has the values for `%s`.
         """
         self._reset()
-        sql, parameters = with_numbers(sql, parameters)
+        sql, parameters = with_numbers(sql, parameters, self._paramstyle)
         if is_copy(sql):
             self._row_count = run_copy(self._connection, sql, None)
             return self
@@ -154,7 +165,7 @@ class Cursor:
         self._cancels, self._has_sent_rows = self._connection.cancels, False
         is_autocommit = self._connection.commits_each_statement
         try:
-            self._row_count = run_many(self, *with_numbered_rows(sql, parameters))
+            self._row_count = run_many(self, *with_numbered_rows(sql, parameters, self._paramstyle))
         except BaseException as error:
             if self._has_sent_rows:
                 self._connection.fail_transaction(error)
@@ -168,18 +179,15 @@ class Cursor:
             self._cancels = None
         return self
 
-    def fetchone(self) -> tuple[Any, ...] | None:
+    def fetchone(self) -> Any:
         """Return the next row, or None after the last one."""
-        at = self._at
-        if at < len(self._rows):
-            self._at = at + 1
-            return self._rows[at]
-        if not self._load_batch():
+        if self._at >= len(self._rows) and not self._load_batch():
             return None
-        self._at = 1
-        return self._rows[0]
+        row = self._rows[self._at]
+        self._at += 1
+        return row if self.row_factory is None else self._row_maker(self.row_factory)(row)
 
-    def fetchmany(self, size: int | None = None) -> list[tuple[Any, ...]]:
+    def fetchmany(self, size: int | None = None) -> list[Any]:
         """Return up to `size` next rows.  The default is `arraysize`."""
         wanted = self.arraysize if size is None else size
         rows: list[tuple[Any, ...]] = []
@@ -191,16 +199,16 @@ class Cursor:
             rows += taken
         if not rows:
             self._check_has_rows()
-        return rows
+        return rows if self.row_factory is None else list(map(self._row_maker(self.row_factory), rows))
 
-    def fetchall(self) -> list[tuple[Any, ...]]:
+    def fetchall(self) -> list[Any]:
         """Return all remaining rows."""
         rows = self._rows[self._at :]
         self._at = len(self._rows)
         while self._load_batch_after(rows):
             rows += self._rows
             self._at = len(self._rows)
-        return rows
+        return rows if self.row_factory is None else list(map(self._row_maker(self.row_factory), rows))
 
     def nextset(self) -> bool | None:
         """Switch to the result of the next statement, if `execute` ran several.  Returns True, or None if there is none."""
@@ -267,15 +275,15 @@ class Cursor:
             rows = loaded_rows(self._result.shape, batch.slice(0, ROWS_SHOWN + 1))
         return html_table([column[0] for column in self.description], rows[:ROWS_SHOWN], has_more=len(rows) > ROWS_SHOWN)
 
-    def __iter__(self) -> Iterator[tuple[Any, ...]]:
-        while (row := self.fetchone()) is not None:
-            yield row
+    def __iter__(self) -> Iterator[Any]:
+        # A row factory may return None, so that value does not mark the end.
+        while self._at < len(self._rows) or self._load_batch():
+            yield self.fetchone()
 
-    def __next__(self) -> tuple[Any, ...]:
-        row = self.fetchone()
-        if row is None:
+    def __next__(self) -> Any:
+        if self._at >= len(self._rows) and not self._load_batch():
             raise StopIteration
-        return row
+        return self.fetchone()
 
     def __enter__(self) -> "Cursor":
         return self
@@ -455,6 +463,13 @@ class Cursor:
         if self._cancels not in (None, self._connection.cancels):
             raise error_of("57014", "canceling statement due to user request")
 
+    def _row_maker(self, factory: RowFactory) -> Callable[[Sequence[Any]], Any]:
+        if self._maker is None or self._maker[0] is not factory:
+            if getattr(factory, "__module__", "") == "psycopg.rows":
+                raise InterfaceError("psycopg's row factories work only with its own cursors", hint="Import the same name from dsdb.rows.")
+            self._maker = factory, factory(self)
+        return self._maker[1]
+
     def _table_names(self) -> list[str]:
         result = self._connection.run_statement("SHOW TABLES", ()).next_result()
         assert result is not None, "SHOW gives rows"
@@ -482,7 +497,7 @@ class Cursor:
         self._row_count = -1
 
     def _take(self, result: Inline | Streamed | None) -> None:
-        self._result = result
+        self._result, self._maker = result, None
         self._at = self._rows_before = 0
         self._is_unloaded, self._unread = False, None
         if type(result) is Inline:

@@ -8,18 +8,32 @@ least_loaded   of two random hosts the one with fewer sessions, then the others
 
 A host that made the client wait before it failed is tried last for the next SILENT_SECONDS.  A node that is cut off from the cluster is
 chosen only if no other takes the session, so that an operator still gets in during an outage.
+
+With discover_nodes, the advertised addresses of the cluster's nodes follow the hosts of the URL, with weight 0.  Such an address may lead
+elsewhere from the client's machine, so its session is used only if it has the id of the cluster that a host of the URL has reported.
 """
 
 import itertools
 import random
 import time
+from typing import Any
 
 import msgspec
 
+from dsdb.driver.failover.restoring import run_on_wire
 from dsdb.driver.io import Io
-from dsdb.driver.target import Target
-from dsdb.driver.wire import Wire
-from dsdb.errors import DatabaseError, OperationalError
+from dsdb.driver.target import KnownNodes, Target
+from dsdb.driver.wire import Wire, WireClosedError
+from dsdb.errors import DatabaseError, Error, OperationalError
+from dsdb.protocol.messages import Rows
+from dsdb.tls.host import split_host_port
+
+CLUSTER_ID = "(pg_control_system()).system_identifier"
+DISCOVER_SECONDS = 30.0
+"""Time after which a target's next connection, or its next statement outside a transaction, asks for the nodes again."""
+DISCOVER_MS = 5_000
+"""Time limit of that question."""
+_NODES = f"SELECT {CLUSTER_ID}, address FROM system.nodes WHERE state IS DISTINCT FROM 'decommissioned' ORDER BY node_id LIMIT 256"
 
 _turns = itertools.count()
 
@@ -53,10 +67,10 @@ def open_wire(target: Target, io: Io) -> Wire:
         if (wire := _try_host(host, target, io, failed)) is not None:
             return wire
     failures = list(failed.values())
-    if len(target.hosts) == 1:
+    if len(failures) == len(target.hosts) == 1:
         raise failures[0]
     raise OperationalError(
-        f"none of the {len(target.hosts)} hosts takes a session",
+        f"none of the {max(len(failures), len(target.hosts))} hosts takes a session",
         sqlstate="08001",
         detail="; ".join(error.message for error in failures),
         hint="  ".join(dict.fromkeys(error.hint for error in failures if error.hint)) or "Try again later, or add other nodes to the URL.",
@@ -65,14 +79,15 @@ def open_wire(target: Target, io: Io) -> Wire:
 
 def ordered(target: Target) -> list[tuple[str, int]]:
     """Return the hosts in the order in which to try them."""
-    hosts = list(target.hosts)
+    learned = [host for host in target.known_nodes.addresses if host not in target.hosts] if target.known_nodes else []
+    hosts = [*target.hosts, *learned]
     if target.load_balance == "round_robin":
         turn = next(_turns) % len(hosts)
         return hosts[turn:] + hosts[:turn]
     if target.load_balance == "weighted":
         # Sort by exponentially distributed times with the weights as rates (Efraimidis and Spirakis, 2006).
         waits = {at: random.expovariate(weight) if weight else float("inf") for at, weight in enumerate(target.weights)}
-        return [hosts[at] for at in sorted(waits, key=lambda at: (waits[at], random.random()))]
+        return [hosts[at] for at in sorted(waits, key=lambda at: (waits[at], random.random()))] + learned
     if target.load_balance != "first":
         random.shuffle(hosts)
     return hosts
@@ -82,7 +97,7 @@ def _try_host(host: tuple[str, int], target: Target, io: Io, failed: _Failures) 
     """Open a session at one host.  Return None, and record why, if the next host should be tried."""
     began = time.monotonic()
     try:
-        return Wire.open(*host, target, io)
+        return Wire.open(*host, target, io) if target.known_nodes is None else _open_and_learn(host, target, target.known_nodes, io)
     except DatabaseError as error:
         if error.sqlstate not in _TRY_NEXT:
             raise
@@ -106,3 +121,44 @@ def _less_loaded(hosts: list[tuple[str, int]], target: Target, io: Io, failed: _
     for wire in wires[1:]:
         wire.close(politely=True)
     return wires[0] if wires else None
+
+
+def learn_nodes(wire: Wire, known: KnownNodes) -> None:
+    """Ask an idle session for the cluster's nodes, if that is due.  Without an answer, the known ones stay."""
+    if time.monotonic() < known.due_at or wire.transaction or not wire.is_usable():
+        return
+    known.due_at = time.monotonic() + DISCOVER_SECONDS
+    if (rows := _ask(wire, _NODES)) and known.cluster_id in (None, rows[0][0]):
+        addresses = [split_host_port(address) for _, address in rows]
+        known.cluster_id, known.addresses = rows[0][0], tuple({(host, port): None for host, port in addresses if port})
+
+
+def _open_and_learn(host: tuple[str, int], target: Target, known: KnownNodes, io: Io) -> Wire:
+    is_learned = host not in target.hosts
+    try:
+        wire = Wire.open(*host, target, io)
+    except Error as error:
+        if not is_learned or error.sqlstate in _TRY_NEXT:
+            raise
+        # The certificate or the password may not fit this address.
+        raise OperationalError(f"{host[0]}:{host[1]}: {error.message}", sqlstate="08001") from None
+    try:
+        if known.cluster_id is not None and (rows := _ask(wire, f"SELECT {CLUSTER_ID}")) != [(known.cluster_id,)]:
+            if is_learned:
+                raise OperationalError(f"{host[0]}:{host[1]} does not answer as a node of the same cluster", sqlstate="08001")
+            if rows:  # the URL leads to another cluster now
+                known.cluster_id, known.addresses, known.due_at = rows[0][0], (), 0.0
+        learn_nodes(wire, known)
+    except BaseException:
+        wire.close()
+        raise
+    return wire
+
+
+def _ask(wire: Wire, query: str) -> list[tuple[Any, ...]]:
+    """Return the rows of a small query; none if it fails."""
+    try:
+        answer = run_on_wire(wire, query, timeout_ms=DISCOVER_MS)
+    except (DatabaseError, WireClosedError):
+        return []
+    return answer.rows if isinstance(answer, Rows) else []

@@ -2,7 +2,8 @@
 
 import re
 
-from dsdb.driver.statement_text import is_read_only, may_commit
+import dsdb.sql.condition_names  # noqa: F401 (errors need it, also when the process can open no more files)
+from dsdb.driver.statement_text import error_line, is_read_only, may_commit
 from dsdb.driver.wire import Wire, WireClosedError
 from dsdb.errors import DatabaseError, DataError, error_of
 from dsdb.protocol.messages import ErrorMessage, Execute, encode_request
@@ -46,12 +47,14 @@ def error_of_message(message: ErrorMessage, sql: str = "", *, has_parameters: bo
     hint = message.hint
     if has_parameters and message.sqlstate in ("42601", "42P02", "42883") and (found := _FOREIGN_PARAMETER.search(masked(sql))):
         hint = f"Write ? for a parameter, or $1, $2, …, instead of {found[0]}."
-        if found[0] != "%s":
-            hint += "  Or give the values as a dictionary."
+        hint += '  Or connect with paramstyle="pyformat".' if found[0] == "%s" else "  Or give the values as a dictionary."
     error = error_of(message.sqlstate, message.message, detail=message.detail, hint=hint, position=message.position)
     error.schema_name, error.table_name = message.schema, message.table
     error.column_name, error.constraint_name = message.column, message.constraint
     error.context = message.context
+    if (line := error_line(sql, message.position)) is not None:
+        error.line = line
+        error.add_note(line)
     return error
 
 

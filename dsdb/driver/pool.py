@@ -16,12 +16,12 @@ import os
 import threading
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from dsdb.driver.connection import Connection, connect_to
 from dsdb.driver.io import BLOCKING
 from dsdb.driver.lending import SIZE_MAX, WAIT_S, Lender, check_size, exhausted
-from dsdb.driver.target import target_of
+from dsdb.driver.target import parse_target
 from dsdb.driver.tenants import Tenant
 
 T = TypeVar("T")
@@ -38,13 +38,14 @@ class Pool:
         wait_s: float = WAIT_S,
         autocommit: bool | None = None,
         password: str | None = None,
+        **options: Any,
     ) -> None:
         """Open the first connection, so that a wrong target is noticed at once.
 
-        target, autocommit, password: as for `dsdb.connect`.  wait_s: how long `connection` waits for a free connection.
+        target, autocommit, password, options: as for `dsdb.connect`.  wait_s: how long `connection` waits for a free connection.
         """
         check_size(size_max)
-        self._target = target_of(target, autocommit=autocommit, password=password)
+        self._target = parse_target(target, autocommit=autocommit, password=password, **options)
         self._size_max = size_max
         self._wait_s = wait_s
         # Connections to a database in memory are clones of this one, which keeps it.

@@ -9,7 +9,11 @@ from collections.abc import Sequence
 from dsdb.errors import error_of
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import SqlError
+from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.scanner import after_comments, is_in_body, masked, unquoted
+
+LINE_CHARS_MAX = 120
+"""A longer line of a statement is cut around the place of its error."""
 
 _WORD = deferrable_pattern(r"[a-z]*", re.IGNORECASE)
 _RETURNING = re.compile(r"(?<![\w$])returning(?![\w$])", re.IGNORECASE)
@@ -51,6 +55,17 @@ def value_of(word: str) -> str:
         return unquoted(word)
     except SqlError as error:
         raise error_of(error.sqlstate, error.message, hint=error.hint) from None
+
+
+def error_line(sql: str, position: int | None) -> str | None:
+    """Return the line at a position, which counts from 1, with a caret below.  None if the statement has a password."""
+    if not sql or position is None or not 0 < position <= len(sql) + 1 or sql != without_passwords(sql):
+        return None
+    *earlier, before = sql[: position - 1].split("\n")
+    line = (before + sql[position - 1 :].partition("\n")[0]).replace("\t", " ")
+    start = max(0, min(len(before) - LINE_CHARS_MAX // 2, len(line) - LINE_CHARS_MAX))
+    prefix, end = f"LINE {len(earlier) + 1}: {'...' if start else ''}", start + LINE_CHARS_MAX
+    return f"{prefix}{line[start:end]}{'...' if end < len(line) else ''}\n{' ' * (len(prefix) + len(before) - start)}^"
 
 
 def has_several(sql: str) -> bool:

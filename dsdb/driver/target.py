@@ -3,23 +3,28 @@
 dsdb://user:password@h1:7432,h2:7432/db?autocommit=true&load_balance=random      or load_balance=weighted&weights=3,1
 dsdb://…?sslmode=verify-full&sslrootcert=ca.crt&sslcert=client.user.crt&sslkey=client.user.key      or certs_dir=DIR
 dsdb://…?sslrootcert=ca.crt      with a password (`passwords`) instead of a certificate
+postgresql://…      postgres://…             the same as dsdb://
 h1:7432      user@h1/db      127.0.0.1       a URL without dsdb://, unless a directory has that name
 host=h1 port=7432 dbname=db                  a connection string of libpq, unless a directory has that name
 path/                                        an embedded database in this directory
 None                                         an embedded database in memory
 
+Each form becomes a dictionary with the keys of libpq, in which keyword arguments replace values.
+
 TLS options that are missing in the URL come from the environment: DSDB_SSLMODE, DSDB_SSLROOTCERT, DSDB_SSLCERT, DSDB_SSLKEY and
 DSDB_CERTS_DIR.
 """
 
+import math
 import os
 import re
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
 from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
-from dsdb.driver.connection_strings import is_like_pairs, url_of_pairs
+from dsdb.driver.connection_strings import addresses_of, is_like_pairs, read_pairs, read_settings
 from dsdb.driver.passwords import Password
 from dsdb.errors import InterfaceError
 from dsdb.large_imports import deferrable_pattern
@@ -38,7 +43,10 @@ SSL_MODES = ("disable", "verify-ca", "verify-full")
 """disable: no TLS.  verify-ca: check that the CA signed the node's certificate.  verify-full: also check the host name in it."""
 TLS_OPTIONS = ("sslmode", "sslrootcert", "sslcert", "sslkey", "certs_dir")
 
-_SCHEME = "dsdb://"
+RowFactory: TypeAlias = Callable[[Any], Callable[[Sequence[Any]], Any]]
+"""See `dsdb.rows`."""
+
+_SCHEMES = ("dsdb://", "postgresql://", "postgres://")
 _HOST = r"(?:\[[0-9a-fA-F:.]+\]|[\w-]+(?:\.[\w-]+)*)"
 _SURE_HOST = rf"(?:{_HOST}:\d+|[^/@?,\s]+@{_HOST}(?::\d+)?|localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-fA-F:.]+\])"
 _LIKE_URL = deferrable_pattern(rf"(?:{_HOST},)*{_SURE_HOST}(?:,{_HOST}(?::\d+)?)*(?:/[^/?]*)?(?:\?.*)?")
@@ -46,11 +54,25 @@ _LIKE_URL = deferrable_pattern(rf"(?:{_HOST},)*{_SURE_HOST}(?:,{_HOST}(?::\d+)?)
 _MISTYPED_URL = deferrable_pattern(
     rf"(?:\w\w+:/|(?:dsdb|jdbc|postgres(?:ql)?)(?::|//)|localhost:|\d+(?:\.\d+){{3}}:|:\d).*|(?:dsdb)?/+{_SURE_HOST}(?:[,/?].*)?", re.DOTALL
 )
-"""Mistyped URLs, which must not create a directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, postgresql://h1."""
+"""Mistyped URLs, which must not create a directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, mysql://h1."""
 _SETTINGS = (
     *("application_name", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"),
-    *("isolation_mode", "default_transaction_isolation"),
+    *("isolation_mode", "default_transaction_isolation", "dialect", "client_encoding"),
 )
+_OF_CLUSTERS = (
+    *("host", "port", "load_balance", "load_balance_hosts", "weights", "discover_nodes", "target_session_attrs"),
+    *TLS_OPTIONS,
+)
+"""Options that an embedded database does not have."""
+_OPTIONS = ("autocommit", "paramstyle", "connect_timeout", "user", "password", "dbname", "options", *_OF_CLUSTERS, *_SETTINGS)
+
+
+class KnownNodes(msgspec.Struct):
+    """What the connections of one target have learned of its cluster (`hosts`).  due_at: monotonic time at which to ask again."""
+
+    cluster_id: int | None = None
+    addresses: tuple[tuple[str, int], ...] = ()
+    due_at: float = -math.inf
 
 
 class Target(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +82,7 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     load_balance: see `hosts`.  weights: one for each host, for load_balance=weighted.  options: settings of the session.
     sslrootcert, sslcert, sslkey: paths of certificate files.  Empty ones are looked for in certs_dir.  password: empty for one from
     elsewhere (`passwords`).  owner_token: of the embedded node, once it runs.  requires_quorum: as in `Hello`; `hosts` sets it.
+    known_nodes: None without the option discover_nodes.
     """
 
     hosts: tuple[tuple[str, int], ...] = ()
@@ -79,6 +102,9 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     password: str = Password()
     owner_token: str = Password()
     requires_quorum: bool = False
+    paramstyle: str = "qmark"
+    row_factory: RowFactory | None = None
+    known_nodes: KnownNodes | None = None
 
     @property
     def is_embedded(self) -> bool:
@@ -86,66 +112,86 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
         return not self.hosts
 
 
-def parse_target(target: str | os.PathLike[str] | None) -> Target:
-    """Parse the target of `connect`.  Raises InterfaceError."""
-    if target is None or target == ":memory:":
-        return Target()
-    text = os.fspath(target)
-    if not text and not os.path.isdir("db"):
-        raise InterfaceError("the target is empty", hint='Give a URL, "." for a store in this directory, or None for one in memory.')
-    if not (text.startswith(_SCHEME) or os.path.isdir(text)):
-        if _LIKE_URL.fullmatch(text.strip()):
-            text = _SCHEME + text.strip()
-        elif isinstance(target, str) and "://" not in text.partition("=")[0] and is_like_pairs(text):
-            text = url_of_pairs(text)
-    if not text.startswith(_SCHEME):
-        if "://" in text or (_MISTYPED_URL.fullmatch(text) and not os.path.isdir(text)):
-            shown = without_passwords(text)
-            raise InterfaceError(f"{shown!r} is not a URL of dsdb", hint="Write dsdb://user@host:7432/database, or a directory's path.")
-        return Target(directory=text)
-    rest, _, query = text[len(_SCHEME) :].partition("?")
-    netloc, _, path = rest.partition("/")
-    name, _, hosts = netloc.rpartition("@")
-    user, _, password = name.partition(":")
-    known, options = _split_query(query)
-    parsed = tuple(_parse_host(host) for host in hosts.split(","))
-    load_balance = _load_balance(known.get("load_balance", "first"))
+def parse_target(target: str | os.PathLike[str] | None, *, row_factory: RowFactory | None = None, **keywords: Any) -> Target:
+    """Parse the target of `connect`.  keywords: replace its options, unless they are None.  Raises InterfaceError."""
+    if "database" in keywords and "dbname" not in keywords:
+        keywords["dbname"] = keywords.pop("database")
+    if (autocommit := keywords.get("autocommit")) is not None:
+        keywords["autocommit"] = bool(autocommit)
+    # Also host=None, as from a missing variable, must not lead to a database in memory.
+    if not target and keywords.keys() & {"host", "port", "user", "dbname"}:
+        target = _SCHEMES[0]
+    pairs = None if target is None or target == ":memory:" else _pairs_of(target)
+    known = (pairs or {}) | {name: str(value) for name, value in keywords.items() if value is not None}
+    for name in (*known, *keywords):
+        if name not in _OPTIONS:
+            where = "the call" if name in keywords else "the URL"
+            raise InterfaceError(f"{where} has an unknown option {name!r}", hint=f"Known are {', '.join(_OPTIONS)}.")
+        if pairs is None and name in known and name in _OF_CLUSTERS:
+            raise InterfaceError(f"an embedded database has no option {name!r}", hint="Give a URL or a host, and no directory.")
     return Target(
-        hosts=parsed,
-        user=unquote(user) or DEFAULT_USER,
-        password=Password(unquote(password)),
-        database=unquote(path) or DEFAULT_DATABASE,
-        load_balance=load_balance,
-        weights=_weights(known.get("weights"), len(parsed), is_weighted=load_balance == "weighted"),
+        directory=None if pairs is not None or target is None or target == ":memory:" else os.fspath(target),
+        user=known.get("user") or DEFAULT_USER,
+        password=Password(known.get("password", "")),
+        database=known.get("dbname") or DEFAULT_DATABASE,
         connect_timeout=_seconds(known.get("connect_timeout")),
         autocommit=_boolean("autocommit", known.get("autocommit", "false")),
-        options=options,
-        **_tls(known),
+        paramstyle=_choice(known, "paramstyle", ("qmark", "pyformat", "format")),
+        row_factory=row_factory,
+        options=read_settings(known.get("options", "")) | {name: value for name, value in known.items() if name in _SETTINGS},
+        **({} if pairs is None else _hosts(known) | _tls(known)),
     )
 
 
-def target_of(
-    target: str | os.PathLike[str] | None, *, autocommit: bool | None = None, database: str | None = None, password: str | None = None
-) -> Target:
-    """Parse a target, and replace the options that are given."""
-    given: dict[str, Any] = {"autocommit": autocommit, "database": database, "password": None if password is None else Password(password)}
-    return msgspec.structs.replace(parse_target(target), **{name: value for name, value in given.items() if value is not None})
+def _pairs_of(target: str | os.PathLike[str]) -> dict[str, str] | None:
+    """Return the options of a URL or a connection string; None for a directory."""
+    text = os.fspath(target)
+    if not text and not os.path.isdir("db"):
+        raise InterfaceError("the target is empty", hint='Give a URL, "." for a store in this directory, or None for one in memory.')
+    if text.startswith(_SCHEMES):
+        scheme, _, rest = text.partition("://")
+        return _pairs_of_url(rest if scheme == "dsdb" else rest.replace("+", "%2B"))  # for libpq, a plus sign is no space
+    if not os.path.isdir(text):
+        if _LIKE_URL.fullmatch(text.strip()):
+            return _pairs_of_url(text.strip())
+        if isinstance(target, str) and "://" not in text.partition("=")[0] and is_like_pairs(text):
+            return read_pairs(text)
+    if "://" in text or (_MISTYPED_URL.fullmatch(text) and not os.path.isdir(text)):
+        shown = without_passwords(text)
+        raise InterfaceError(f"{shown!r} is not a URL of dsdb", hint="Write dsdb://user@host:7432/database, or a directory's path.")
+    return None
 
 
-def _split_query(query: str) -> tuple[dict[str, str], dict[str, str]]:
-    known: dict[str, str] = {}
-    options: dict[str, str] = {}
-    for name, value in parse_qsl(query, keep_blank_values=True):
-        if name in ("autocommit", "load_balance", "weights", "connect_timeout", *TLS_OPTIONS):
-            known[name] = value
-        elif name in _SETTINGS:
-            options[name] = value
-        else:
-            raise InterfaceError(
-                f"the URL has an unknown option {name!r}",
-                hint=f"Known are autocommit, load_balance, weights, connect_timeout, {', '.join((*TLS_OPTIONS, *_SETTINGS))}.",
-            )
-    return known, options
+def _pairs_of_url(text: str) -> dict[str, str]:
+    """Return the options of a URL without its scheme."""
+    rest, _, query = text.partition("?")
+    netloc, _, path = rest.partition("/")
+    name, _, addresses = netloc.rpartition("@")
+    user, _, password = name.partition(":")
+    hosts, ports = zip(*[_parse_host(unquote(address)) for address in addresses.split(",")])
+    return {
+        "host": ",".join(hosts),
+        "port": "" if set(ports) == {DEFAULT_PORT} else ",".join(map(str, ports)),
+        "user": unquote(user),
+        "password": unquote(password),
+        "dbname": unquote(path),
+        **dict(parse_qsl(query, keep_blank_values=True)),
+    }
+
+
+def _hosts(known: dict[str, str]) -> dict[str, Any]:
+    """Return the hosts, and the options that choose among them."""
+    hosts = tuple(map(_parse_host, addresses_of(known.get("host", "").split(","), known.get("port", "").split(","))))
+    _choice(known, "target_session_attrs", ("any", "read-write", "primary", "prefer-standby"))  # every node satisfies these
+    if _choice(known, "load_balance_hosts", ("disable", "random")) == "random":
+        known = {"load_balance": "random"} | known
+    load_balance = _choice(known, "load_balance", LOAD_BALANCES)
+    return {
+        "hosts": hosts,
+        "load_balance": load_balance,
+        "weights": _weights(known.get("weights"), len(hosts), is_weighted=load_balance == "weighted"),
+        "known_nodes": KnownNodes() if _boolean("discover_nodes", known.get("discover_nodes", "false")) else None,
+    }
 
 
 def _tls(known: dict[str, str]) -> dict[str, Any]:
@@ -170,7 +216,7 @@ def _tls(known: dict[str, str]) -> dict[str, Any]:
 
 def _parse_host(text: str) -> tuple[str, int]:
     try:
-        host, port = split_host_port(unquote(text))
+        host, port = split_host_port(text)
     except ValueError as error:
         raise InterfaceError(f"the URL has no host and port that can be read: {error}") from None
     if port == 0:
@@ -178,9 +224,10 @@ def _parse_host(text: str) -> tuple[str, int]:
     return host or "localhost", port or DEFAULT_PORT
 
 
-def _load_balance(text: str) -> str:
-    if text not in LOAD_BALANCES:
-        raise InterfaceError(f"load_balance is {text!r}, expected one of {', '.join(LOAD_BALANCES)}")
+def _choice(known: dict[str, str], name: str, choices: tuple[str, ...]) -> str:
+    """Return an option's value.  The first choice is the default."""
+    if (text := known.get(name, choices[0])) not in choices:
+        raise InterfaceError(f"{name} is {text!r}, expected one of {', '.join(choices)}")
     return text
 
 

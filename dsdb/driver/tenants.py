@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from dsdb.driver.connection import Connection
+from dsdb.driver.hosts import CLUSTER_ID
 from dsdb.driver.io import Io
 from dsdb.driver.target import Target
 from dsdb.driver.wire import Wire
@@ -27,7 +28,6 @@ AVOID_S, AVOID_MAX_S = 5.0, 300.0
 """A node that was not reached is not tried for so long, and twice as long after each further failure."""
 
 _UNDEFINED_FUNCTION = "42883"
-_CLUSTER_ID = "(pg_control_system()).system_identifier"
 
 
 class Leaseholder(NamedTuple):
@@ -46,7 +46,7 @@ def find_leaseholder(connection: Connection, tenant: Tenant) -> Leaseholder | No
         raise InterfaceError(f"tenant is {tenant!r}, expected a table's name, or a tuple such as ('orders', 42)")
     if len(arguments) == 2 and isinstance(arguments[1], tuple):
         raise InterfaceError(f"tenant is {tenant!r}, expected the key's values after the table's name: {(arguments[0], *arguments[1])!r}")
-    query = f"SELECT {_CLUSTER_ID}, node_id, host, port FROM dsdb_leaseholder({', '.join('?' * len(arguments))})"
+    query = f"SELECT {CLUSTER_ID}, node_id, host, port FROM dsdb_leaseholder({', '.join('?' * len(arguments))})"
     try:
         return Leaseholder(*_row(connection, query, arguments))
     except DatabaseError as error:
@@ -58,7 +58,7 @@ def find_leaseholder(connection: Connection, tenant: Tenant) -> Leaseholder | No
 def _row(connection: Connection, query: str, parameters: tuple[Any, ...] = ()) -> tuple[Any, ...]:
     before, connection.autocommit = connection.autocommit, True
     try:
-        return tuple(connection.execute(query, parameters).fetchall()[0])
+        return tuple(connection.cursor(row_factory=lambda _: tuple).execute(query, parameters).fetchall()[0])
     finally:
         connection.autocommit = before
 
@@ -95,7 +95,7 @@ class NodeDialer:
         connection, is_right = None, False
         try:
             connection = Connection(self._target, None, self._io, Wire.open(*address, self._hurried, self._io))
-            is_right = connection.node_id == node.node_id and _row(connection, f"SELECT {_CLUSTER_ID}") == (node.cluster_id,)
+            is_right = connection.node_id == node.node_id and _row(connection, f"SELECT {CLUSTER_ID}") == (node.cluster_id,)
         except Error:
             pass  # also a certificate or a password that does not fit this address
         finally:

@@ -15,7 +15,7 @@ A value that Python's type cannot hold, such as infinity, a year after 9999 or t
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.errors import DataError
 from dsdb.protocol.messages import Column, decode_columns
@@ -23,8 +23,24 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.types.builtin.numeric import declared_digits
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
+
+class ColumnDescription(NamedTuple):
+    """The seven items that PEP 249 has for a column."""
+
+    name: str
+    type_code: TypeName
+    display_size: None
+    internal_size: int | None
+    precision: int | None
+    scale: int | None
+    null_ok: None
+
+    def __repr__(self) -> str:
+        return repr(tuple(self))
+
+
 Loader: TypeAlias = Callable[[Any], Any]
-Description: TypeAlias = tuple[tuple[str, TypeName, None, int | None, int | None, int | None, None], ...]
+Description: TypeAlias = tuple[ColumnDescription, ...]
 
 _SHAPES_CACHED_MAX = 1_024
 _BY_COLUMNS_ROWS_MIN = 16
@@ -57,7 +73,7 @@ class Shape:
     def __init__(self, columns: tuple[Column, ...]) -> None:
         self.columns = columns
         self.description: Description = tuple(
-            (column.name, column.type.name, None, column.type.length, *_digits(column.type), None) for column in columns
+            ColumnDescription(column.name, column.type.name, None, column.type.length, *_digits(column.type), None) for column in columns
         )
         loaders = [column.type.definition.loader(column.type) for column in columns]
         # None if no column needs a conversion.

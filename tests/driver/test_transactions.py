@@ -266,7 +266,7 @@ def test_a_connection_that_breaks_while_its_settings_are_restored_is_made_again(
         connection = dsdb.connect(f"dsdb://127.0.0.1:{node.port},127.0.0.1:{second.port}/defaultdb", autocommit=True)
         connection.execute("SET application_name = 'kept'")
         node.stop()
-        monkeypatch.setattr("dsdb.driver.failover.restoring._run", die)
+        monkeypatch.setattr("dsdb.driver.failover.restoring.run_on_wire", die)
         assert state_of(lambda: connection.execute("SHOW application_name")) == "08006"
         assert connection.execute("SHOW application_name").fetchall() == [("kept",)]
         connection.close()

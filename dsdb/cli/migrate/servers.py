@@ -63,7 +63,7 @@ def libpq_form(url: str) -> str:
         "port": ",".join(str(port) for _, port in target.hosts),
         "user": target.user,
         "password": str(target.password) or os.environ.get("DSDB_PASSWORD", ""),
-        "dbname": target.database if url.removeprefix("dsdb://").partition("?")[0].partition("/")[2] else "",
+        "dbname": target.database if url.removeprefix("dsdb://").partition("?")[0].partition("/")[2] or "dbname=" in url else "",
         "sslmode": target.sslmode,
         **{name: getattr(target, name) or (paths[name] if os.path.exists(paths.get(name, "")) else "") for name in files},
     }

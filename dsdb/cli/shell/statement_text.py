@@ -3,8 +3,8 @@
 import re
 from typing import NamedTuple
 
+from dsdb.driver.statement_text import error_line
 from dsdb.errors import Error
-from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.scanner import after_comments, first_part, is_in_body
 
 _END = re.compile(r"[;\\]")
@@ -89,13 +89,8 @@ class StatementSplitter:
 def describe_error(error: Error, sql: str) -> str:
     """Describe an error: message, the line with a caret unless the statement has a password, detail, hint."""
     lines = [f"ERROR {error.sqlstate}: {error.message}" if error.sqlstate else f"ERROR: {error.message}"]
-    if error.position is not None and 0 < error.position <= len(sql) + 1 and sql == without_passwords(sql):
-        before = sql[: error.position - 1]
-        number = before.count("\n") + 1
-        column = len(before) - (before.rfind("\n") + 1)
-        prefix = f"LINE {number}: "
-        lines.append(prefix + sql.split("\n")[number - 1].replace("\t", " "))
-        lines.append(" " * (len(prefix) + column) + "^")
+    if line := error_line(sql, error.position):
+        lines.append(line)
     if error.detail:
         lines.append(f"DETAIL: {error.detail}")
     if error.hint:

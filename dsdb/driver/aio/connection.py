@@ -24,8 +24,8 @@ from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.frames.change_stream import ChangeStream, check_name
 from dsdb.driver.notifications.backlog import Notify
 from dsdb.driver.notifications.waiting import Notifications, NotifyLimit
-from dsdb.driver.parameters.names import Parameters
-from dsdb.driver.target import Target, target_of
+from dsdb.driver.parameters.names import NO_PARAMETERS, Parameters
+from dsdb.driver.target import RowFactory, Target, parse_target
 from dsdb.driver.tenants import Tenant, at_leaseholder
 from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, Retries
 from dsdb.errors import OperationalError
@@ -70,11 +70,33 @@ class AsyncConnection:
         """Id of the node that the session is connected to."""
         return self._blocking.node_id
 
-    def cursor(self) -> AsyncCursor:
-        """Return a new cursor."""
-        return AsyncCursor(self, self._blocking.cursor())
+    @property
+    def row_factory(self) -> RowFactory | None:
+        """The row factory of new cursors; None for tuples."""
+        return self._blocking.row_factory
 
-    async def execute(self, sql: str, parameters: Parameters = ()) -> AsyncCursor:
+    @row_factory.setter
+    def row_factory(self, factory: RowFactory | None) -> None:
+        self._blocking.row_factory = factory
+
+    @property
+    def autocommit(self) -> bool:
+        """Whether each statement commits on its own."""
+        return self._blocking.autocommit
+
+    @autocommit.setter
+    def autocommit(self, value: bool) -> None:
+        self._blocking.autocommit = value
+
+    async def set_autocommit(self, value: bool) -> None:
+        """Set `autocommit`, after the calls of other tasks."""
+        await self.call(setattr, self, "autocommit", value)
+
+    def cursor(self, *, row_factory: RowFactory | None = None) -> AsyncCursor:
+        """Return a new cursor."""
+        return AsyncCursor(self, self._blocking.cursor(row_factory=row_factory))
+
+    async def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> AsyncCursor:
         """Run a statement on a new cursor, and return the cursor."""
         return await self.cursor().execute(sql, parameters)
 
@@ -160,9 +182,10 @@ async def connect_async(
     autocommit: bool | None = None,
     password: str | None = None,
     tenant: Tenant | None = None,
+    **options: Any,
 ) -> AsyncConnection:
     """Connect as `dsdb.connect` does, for use in asyncio or trio."""
-    parsed, node = target_of(target, autocommit=autocommit, password=password), None
+    parsed, node = parse_target(target, autocommit=autocommit, password=password, **options), None
     if parsed.is_embedded:
         node, parsed = await anyio.to_thread.run_sync(open_node, parsed)
     try:

@@ -5,7 +5,8 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from dsdb.driver.cursor import Cursor
-from dsdb.driver.parameters.names import Parameters
+from dsdb.driver.parameters.names import NO_PARAMETERS, Parameters
+from dsdb.driver.target import RowFactory
 from dsdb.driver.values import Description
 from dsdb.errors import InterfaceError
 
@@ -46,7 +47,16 @@ class AsyncCursor:
         """The command tag of the last statement, for example `INSERT 0 3`."""
         return self._blocking.statusmessage
 
-    async def execute(self, sql: str, parameters: Parameters = ()) -> "AsyncCursor":
+    @property
+    def row_factory(self) -> RowFactory | None:
+        """Makes the rows that fetches return; None for tuples."""
+        return self._blocking.row_factory
+
+    @row_factory.setter
+    def row_factory(self, factory: RowFactory | None) -> None:
+        self._blocking.row_factory = factory
+
+    async def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> "AsyncCursor":
         """Run a statement, and return this cursor."""
         await self._connection.call(self._blocking.execute, sql, parameters)
         return self
@@ -56,15 +66,15 @@ class AsyncCursor:
         await self._connection.call(self._blocking.executemany, sql, parameters)
         return self
 
-    async def fetchone(self) -> tuple[Any, ...] | None:
+    async def fetchone(self) -> Any:
         """Return the next row, or None after the last one."""
         return await self._connection.call(self._blocking.fetchone)
 
-    async def fetchmany(self, size: int | None = None) -> list[tuple[Any, ...]]:
+    async def fetchmany(self, size: int | None = None) -> list[Any]:
         """Return up to `size` next rows."""
         return await self._connection.call(self._blocking.fetchmany, size)
 
-    async def fetchall(self) -> list[tuple[Any, ...]]:
+    async def fetchall(self) -> list[Any]:
         """Return all remaining rows."""
         return await self._connection.call(self._blocking.fetchall)
 
@@ -127,9 +137,9 @@ class AsyncCursor:
         """Close the cursor."""
         await self._connection.call(self._blocking.close)
 
-    async def __aiter__(self) -> AsyncIterator[tuple[Any, ...]]:
-        while (row := await self.fetchone()) is not None:
-            yield row
+    async def __aiter__(self) -> AsyncIterator[Any]:
+        while rows := await self.fetchmany(1):
+            yield rows[0]
 
     async def __aenter__(self) -> "AsyncCursor":
         return self

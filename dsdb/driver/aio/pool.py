@@ -10,7 +10,7 @@ import contextlib
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import anyio
 import anyio.to_thread
@@ -20,7 +20,7 @@ from dsdb.driver.aio.greenlets import AsyncIo, in_greenlet
 from dsdb.driver.connection import Connection
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.lending import SIZE_MAX, WAIT_S, Lender, check_size, exhausted
-from dsdb.driver.target import target_of
+from dsdb.driver.target import parse_target
 from dsdb.driver.tenants import Tenant
 from dsdb.errors import InterfaceError
 
@@ -38,9 +38,10 @@ class AsyncPool:
         wait_s: float = WAIT_S,
         autocommit: bool | None = None,
         password: str | None = None,
+        **options: Any,
     ) -> None:
         check_size(size_max)
-        self._target = target_of(target, autocommit=autocommit, password=password)
+        self._target = parse_target(target, autocommit=autocommit, password=password, **options)
         self._size_max, self._wait_s = size_max, wait_s
         self._node: EmbeddedNode | None = None
         self._lender: Lender | None = None

@@ -28,15 +28,15 @@ def restore(lost: Wire, wire: Wire, *, has_lost_transaction: bool) -> list[str]:
     statements = setting_statements(lost)
     try:
         if wire.report is not None and wire.report.defaults is None and lost.report is not None and lost.report.defaults is not None:
-            _run(wire, "SELECT 1")  # a node that has just started reads the defaults at the first statement
+            run_on_wire(wire, "SELECT 1")  # a node that has just started reads the defaults at the first statement
         of_functions = _state_of_functions(lost, wire)
         # A setting for superusers may need the role, so a refused one gets a second attempt.
-        for statement in [each for each in statements if type(_run(wire, each.sql, each.types, each.values)) is ErrorMessage]:
-            if isinstance(refusal := _run(wire, statement.sql, statement.types, statement.values), ErrorMessage):
+        for statement in [each for each in statements if type(run_on_wire(wire, each.sql, each.types, each.values)) is ErrorMessage]:
+            if isinstance(refusal := run_on_wire(wire, statement.sql, statement.types, statement.values), ErrorMessage):
                 message = f"the session was lost, and a new one refuses {statement.what}: {refusal.message}"
                 raise SessionStateLost(message, sqlstate=_STATE_LOST, hint="The statement was not run, and the connection is closed.")
         for sql in ("BEGIN", FAIL_TRANSACTION) if has_lost_transaction else ():
-            _run(wire, sql)
+            run_on_wire(wire, sql)
     except BaseException as error:
         wire.close()
         if isinstance(error, WireClosedError):
@@ -74,7 +74,7 @@ def _state_of_functions(lost: Wire, wire: Wire) -> list[str]:
     """Name a user's volatile function that a session without reports has called."""
     if not lost.unreported.called:
         return []
-    answer = _run(wire, _VOLATILE, *dump_parameters([" ".join(sorted(lost.unreported.called))]))
+    answer = run_on_wire(wire, _VOLATILE, *dump_parameters([" ".join(sorted(lost.unreported.called))]))
     if not isinstance(answer, Rows):
         return ["perhaps state of functions"]
     return [f'perhaps state of function "{name}"' for (name,) in answer.rows if name is not None]
@@ -88,9 +88,9 @@ def _changed_defaults(lost: Wire, wire: Wire) -> list[str]:
     return [f'the earlier default of "{name}"' for name in names if old.get(name) != new.get(name)]
 
 
-def _run(wire: Wire, sql: str, types: bytes = b"", values: Sequence[object] = ()) -> ServerMessage:
+def run_on_wire(wire: Wire, sql: str, types: bytes = b"", values: Sequence[object] = (), timeout_ms: int = RESTORE_MS) -> ServerMessage:
     """Run a statement, and return the last message of its answer.  Raises a transient error instead."""
-    execute = Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=list(values), timeout_ms=RESTORE_MS)
+    execute = Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=list(values), timeout_ms=timeout_ms)
     wire.send(encode_execute(wire, execute))
     message = wire.receive()
     while wire.side.unanswered:

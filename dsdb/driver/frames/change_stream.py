@@ -48,7 +48,7 @@ class ChangeStream:
         """connection: opened for this stream alone."""
         self.resolved = since
         self._connection = connection
-        connection.autocommit = True
+        connection.autocommit, connection.row_factory = True, None
         self._sql = f"SELECT * FROM changes({table}, $1::bigint, $2::bigint)"
         self._is_closed = False
         self._backoff = Backoff()

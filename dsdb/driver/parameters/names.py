@@ -2,8 +2,11 @@
 
     SELECT :a::int, ':a', x[1:a], %(b)s      {"a": 1, "b": 2}  ─▶  SELECT $1::int, ':a', x[1:a], $2      [1, 2]
 
+With the paramstyle pyformat, as in psycopg, a list has the values for `%s`, and `%%` is a percent sign, even in quotes.
+
 Invariants:
-- Text in quotes and comments stays as it is, and so do casts and slices.
+- Apart from that, text in quotes and comments stays as it is, and so do casts and slices.
+- A statement with values for `?` or `$1` means the same in each paramstyle.
 - A name that occurs several times is one parameter.
 """
 
@@ -18,24 +21,40 @@ from typing import Any, TypeAlias
 
 from dsdb.driver.parameters.bad_rows import of_row
 from dsdb.errors import ProgrammingError
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.scanner import substituted
 
 _PLACEHOLDER = re.compile(r"(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s")
+_PERCENT = re.compile(r"%%|%(?:\((?P<name>[^()]+)\))?[sbt](?!\w)")
 _CONSTANT_TYPES = frozenset({int, float, str, bytes, bool, type(None), Decimal, date, datetime})
 """The most frequent types of values that cannot change."""
 
 Parameters: TypeAlias = Sequence[Any] | Mapping[str, Any]
 
 
-def with_numbers(sql: str, parameters: Parameters) -> tuple[str, Sequence[Any]]:
-    """Return a statement without named parameters, and its values as a list.  Raises ProgrammingError."""
+class _NoParameters(tuple[Any, ...]):
+    """Tells a call without parameters from one with `()`: psycopg keeps `%%` only in the first."""
+
+    __slots__ = ()
+
+
+NO_PARAMETERS: Sequence[Any] = _NoParameters()
+
+
+def with_numbers(sql: str, parameters: Parameters | None, paramstyle: str = "qmark") -> tuple[str, Sequence[Any]]:
+    """Return a statement with the node's placeholders, and its values as a list.  Raises ProgrammingError."""
+    if parameters is None or parameters is NO_PARAMETERS:
+        return sql, ()
+    if paramstyle != "qmark":
+        text, names = _pyformat(sql, parameters)
+        return text, (_in_order(names, parameters) if names else ()) if isinstance(parameters, Mapping) else parameters
     if type(parameters) is list or type(parameters) is tuple or not isinstance(parameters, Mapping):
         return sql, parameters
     text, names = _numbered(sql)
     return text, _in_order(names, parameters)
 
 
-def with_numbered_rows(sql: str, rows: Iterable[Parameters]) -> tuple[str, Iterable[Sequence[Any]]]:
+def with_numbered_rows(sql: str, rows: Iterable[Parameters], paramstyle: str = "qmark") -> tuple[str, Iterable[Sequence[Any]]]:
     """Do the same for a statement and many rows, all of which are lists or all dictionaries."""
     iterator = iter(rows) if isinstance(rows, (list, tuple)) else map(_copied, rows)
     first = next(iterator, None)
@@ -43,8 +62,8 @@ def with_numbered_rows(sql: str, rows: Iterable[Parameters]) -> tuple[str, Itera
         return sql, ()
     all_rows = itertools.chain([first], iterator)
     if not isinstance(first, Mapping):
-        return sql, map(_listed, all_rows, itertools.count(1))
-    text, names = _numbered(sql)
+        return with_numbers(sql, first, paramstyle)[0], map(_listed, all_rows, itertools.count(1))
+    text, names = _numbered(sql) if paramstyle == "qmark" else _pyformat(sql, first)
     return text, (_row_in_order(names, row, number) for number, row in enumerate(all_rows, 1))
 
 
@@ -71,6 +90,35 @@ def _numbered(sql: str) -> tuple[str, tuple[str, ...]]:
         return f"${names.setdefault(name, len(names) + 1)}".ljust(len(match[0]))
 
     return substituted(_PLACEHOLDER, sql, number), tuple(names)
+
+
+def _pyformat(sql: str, parameters: Parameters) -> tuple[str, tuple[str, ...]]:
+    """Do what `_numbered` does for psycopg's placeholders, and check that the parameters are of their kind."""
+    text, names, unnamed = _numbered_percents(sql)
+    is_named = isinstance(parameters, Mapping)
+    if (unnamed and is_named) or (names and not is_named):
+        hint = "Give a list for %s, or a dictionary for %(name)s.  A statement cannot have both."
+        raise ProgrammingError("the parameters do not fit the statement's placeholders", sqlstate="42P02", hint=hint)
+    if isinstance(parameters, list | tuple) and len(parameters) != unnamed:
+        if not unnamed:
+            return sql, ()
+        message = f"the statement has {counted(unnamed, 'placeholder')}, but got {counted(len(parameters), 'value')}"
+        raise ProgrammingError(message, sqlstate="42P02")
+    return text, names
+
+
+@functools.lru_cache(maxsize=512)
+def _numbered_percents(sql: str) -> tuple[str, tuple[str, ...], int]:
+    """Return a statement with numbered parameters, their names, and the number of those without a name."""
+    names: dict[str, int] = {}
+    unnamed = itertools.count(1)
+
+    def number(match: re.Match[str]) -> str | None:
+        if match[0] == "%%":
+            return None
+        return f"${names.setdefault(match['name'], len(names) + 1) if match['name'] else next(unnamed)}".ljust(len(match[0]))
+
+    return substituted(_PERCENT, sql, number).replace("%%", "%"), tuple(names), next(unnamed) - 1
 
 
 def _in_order(names: Sequence[str], values: Parameters) -> list[Any]:
