@@ -574,7 +574,10 @@ class LockTable:
                 self._weaken(claim.attempt, key, hold.weaker)
 
     def _drop(self, claim: LockClaim) -> None:
-        self._changed.append(claim.key)
+        # A holder that is as strong blocks all that the claim did.  Checking them anyway takes quadratic time when a crowd gives up.
+        key = claim.key
+        if all(self._holds_of[holder][key].mode < claim.mode for holder in self._holders.get(key, ())):
+            self._changed.append(key)
         self._leave_queue(claim)
         self._end(claim, ClaimState.DROPPED)
 

@@ -302,3 +302,14 @@ def test_asking_again_for_ones_own_key_gives_it_at_once(wait: LockWait) -> None:
     ask(locks, 2, b"a")
     again = ask(locks, 1, b"a", wait=wait)
     assert (again.state, again.locked, again.taken) == (ClaimState.GRANTED, [True], {})
+
+
+def test_claims_that_leave_a_long_queue_do_not_check_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    table, checked = LockTable(silence_max_s=10, locks_max=10), []
+    holder, *leaving, last = [table.claim(LockClaim(bytes([age]), age, [b"k"], [LockMode.UPDATE]), 0) for age in range(50)]
+    conflicting = table._conflicting
+    monkeypatch.setattr(table, "_conflicting", lambda *arguments: checked.append(arguments) or conflicting(*arguments))
+    for each in leaving:
+        table.withdraw(each, 0)
+    table.release(holder.attempt, 0)
+    assert (last.state, len(checked)) == (ClaimState.GRANTED, 1)
