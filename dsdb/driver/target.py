@@ -48,7 +48,7 @@ _MISTYPED_URL = deferrable_pattern(
 )
 """Mistyped URLs, which must not create a directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, postgresql://h1."""
 _SETTINGS = (
-    *("application_name", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"),
+    *("application_name", "statement_timeout", "lock_timeout", "transaction_timeout", "idle_in_transaction_session_timeout"),
     *("isolation_mode", "default_transaction_isolation"),
 )
 
