@@ -27,7 +27,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.cli.deployment.node_log import FORMATS, LEVELS, close_log, log_path, open_log, tell
+from dsdb.cli.deployment.node_log import FORMATS, LEVELS, RECOVERED, close_log, log_path, open_log, tell
 from dsdb.cli.deployment.option_sources import ConfiguredCommand
 from dsdb.cli.free_memory import release_after_growth
 from dsdb.cli.key_options import key_options, key_source
@@ -500,6 +500,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None, 
         watchdog.is_serving, watchdog.on_stall = True, node.note_stall
         if has_crashed:
             node.note_crash()
+            log.warning(RECOVERED)
         eviction_listeners.append(COLLECTOR.note_evicted)
         nursery.start_soon(COLLECTOR.run, cached_bytes, lambda: 0 if node.parts is None else node.parts.store.cached_objects())
         nursery.start_soon(release_after_growth)

@@ -3,7 +3,7 @@
 Invariants:
 - One process at a time writes a store's log.
 - The log's last line tells how the process ended: LAST_WORDS at every level, or the fatal error of a library or the interpreter.  SIGKILL
-  and a loss of power leave no such line; the next process with this store then says so.
+  and a loss of power leave no such line; the next process with this store then says so, and so do further ones until one has started.
 - If the user asks for the log on standard error, or for JSON there, the process prints no plain notices between its lines.
 """
 
@@ -31,10 +31,12 @@ if sys.platform != "win32":
 LEVELS = ("debug", "info", "warning", "error")
 FORMATS = ("text", "json")
 LAST_WORDS = "the process ends with code"
+_KILLED = "was killed, or the machine lost its power"
+RECOVERED = "the node has recovered from the crash"
 LOG_BYTES_MAX, LOG_FILES = 16 * 1024 * 1024, 5
 """Size of a store's log file, and how many old ones are kept."""
-LINE_BYTES_MAX = 4096
-"""Bytes at the end of a log that are searched for LAST_WORDS."""
+TAIL_BYTES = 64 * 1024
+"""Bytes at the end of a log that are searched for a crash."""
 
 log = logging.getLogger("dsdb")
 _is_terminal_taken = threading.Event()
@@ -49,17 +51,18 @@ def log_path(store: Path | None) -> Path | None:
 def open_log(store: Path | None, *, level: str = "info", format: str = "text", to_stderr: bool = False) -> bool:
     """Send log lines to the store's file, and to standard error if asked or if there is no store.  Exits if the file cannot be written.
 
-    Return whether the file shows that the last process did not stop in order.
+    Return whether the file shows that a process did not stop in order, and all starts since have failed.  If so, log
+    RECOVERED as a warning once the node serves.
     """
     handlers: list[logging.Handler] = [logging.StreamHandler()] if to_stderr or store is None else []
-    left = None
+    tail = ""
     if (path := log_path(store)) is None:
         _log_faults_to(sys.stderr)
     else:
         try:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             handlers.append(_LogFile(path, maxBytes=LOG_BYTES_MAX, backupCount=LOG_FILES))
-            left = _last_line(path)
+            tail = _tail(path)
         except BlockingIOError:
             click.echo(f"dsdb: the store {store} is in use by another process.", err=True)
             sys.exit(1)
@@ -82,12 +85,20 @@ def open_log(store: Path | None, *, level: str = "info", format: str = "text", t
         at_terminal.setFormatter(logging.Formatter("dsdb: %(message)s"))
         REFUSALS.addHandler(at_terminal)
     threading.excepthook = lambda args: log.critical("a thread ended by an error: %s", args.thread, exc_info=args.exc_value)
-    if has_crashed := bool(left and LAST_WORDS not in left):
-        log.warning(
-            "the process before this one was killed, or the machine lost its power, "
-            "unless the lines above say why it ended, or the disk was too full for its last line"
-        )
-    return has_crashed
+    if (crash := describe_crash(tail)) is not None:
+        log.warning("%s", crash)
+    return crash is not None
+
+
+def describe_crash(tail: str) -> str | None:
+    """Return a warning if the end of a log shows a crash from which no process has recovered."""
+    if (last := (tail.splitlines() or [""])[-1]) and LAST_WORDS not in last:
+        doubt = "unless the lines above say why it ended, or the disk was too full for its last line"
+        return f"the process before this one {_KILLED}, {doubt}"
+    # Released versions do not write RECOVERED.
+    if tail.rfind(_KILLED) > max(tail.rfind(RECOVERED), tail.rfind(f"{LAST_WORDS} 0")):
+        return f"an earlier process {_KILLED}, and no start has succeeded since"
+    return None
 
 
 def tell(notice: str, *, err: bool = False, is_logged: bool = True) -> None:
@@ -156,10 +167,10 @@ def _log_faults_to(stream: TextIO) -> None:
         faulthandler.register(signal.SIGUSR2, stream)
 
 
-def _last_line(path: Path) -> str:
-    """Return the last line of a log, or an empty one."""
+def _tail(path: Path) -> str:
+    """Return the end of a log, if there is one."""
     if not path.exists():
         return ""
     with path.open("rb") as file:
-        file.seek(max(path.stat().st_size - LINE_BYTES_MAX, 0))
-        return (file.read().splitlines() or [b""])[-1].decode(errors="replace")
+        file.seek(max(path.stat().st_size - TAIL_BYTES, 0))
+        return file.read().decode(errors="replace")
