@@ -5,6 +5,7 @@
 Invariants:
 - An event is written after the action that it describes.  It may be missing if writing keeps failing or has an unknown outcome.  The
   node's own log always has it.
+- A `node` event is left out if it repeats the last one about its node, and that is recent.  Two coordinators may both see a change.
 - The event log never has more than EVENTS_MAX rows plus one batch.
 """
 
@@ -32,6 +33,8 @@ BATCH_MAX = 100
 """Events in one transaction."""
 TRIES = 20
 """Tries to write a batch before it is dropped."""
+RECENT_EVENTS, RECENT_MS = 200, 60_000
+"""How far back an event is compared with earlier ones."""
 PAUSE_S = 0.5
 """Pause between two batches, so that many events need few commits."""
 
@@ -103,7 +106,9 @@ class EventLog:
     async def _write(self, batch: list[Event]) -> None:
         txn = self._transactions.begin()
         span = prefix_span(_PREFIX)
-        newest = await txn.scan(span, limit=1, reverse=True)
+        newest = await txn.scan(span, limit=RECENT_EVENTS if any(event.kind == "node" for event in batch) else 1, reverse=True)
+        if not (batch := _without_repeats(batch, [_DECODE(value) for _, value in reversed(newest)])):
+            return
         number = _number(newest[0][0]) + 1 if newest else 1
         for at, event in enumerate(batch):
             txn.put(system_key("event", number + at), _ENCODE(event))
@@ -117,6 +122,24 @@ async def read_events(transactions: TransactionFactory, *, limit: int = EVENTS_M
     """Return the newest events with their numbers, oldest first.  Raises PortError."""
     rows = await transactions.begin().scan(prefix_span(_PREFIX), limit=limit, reverse=True)
     return [(_number(key), _DECODE(value)) for key, value in reversed(rows)]
+
+
+def _without_repeats(batch: list[Event], written: list[Event]) -> list[Event]:
+    """Return the events of a batch that are news.  written: the oldest first."""
+    last = {_node_of(event): event for event in written if event.kind == "node"}
+    kept = []
+    for event in batch:
+        if event.kind == "node":
+            before, last[_node_of(event)] = last.get(_node_of(event)), event
+            if before is not None and before.what == event.what and abs(event.at_ms - before.at_ms) < RECENT_MS:
+                continue
+        kept.append(event)
+    return kept
+
+
+def _node_of(event: Event) -> str:
+    """Return the number of the node with which the text of a `node` event begins."""
+    return event.what.removeprefix("node ").partition(" ")[0]
 
 
 def _number(key: bytes) -> int:

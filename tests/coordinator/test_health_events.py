@@ -1,8 +1,12 @@
 """The event log tells when nodes fall silent, return, join, or take no writes."""
 
+import trio
+
 from dsdb.coordinator.coordinator import HealthEvents
 from dsdb.coordinator.view import NodeState, StoreState, StoreView
+from dsdb.env import Address
 from dsdb.kv.ids import NodeId, RangeId, StoreId
+from tests.node.hosts import Host, Hosts, simulate
 
 
 class Sink(list[str]):
@@ -48,3 +52,17 @@ def test_a_decommissioned_node_stops_without_an_event() -> None:
     ]
     HealthEvents(sink).note(stores, lambda _: 300.0, 300.0)
     assert sink == ["node 2 does not answer", "node 2 is taken for lost: its replicas are replaced"]
+
+
+def test_a_change_that_two_coordinators_see_is_written_once() -> None:
+    full, well, other = "node 2 takes no writes: its disk is full", "node 2 takes writes again", "node 3 does not answer"
+
+    async def body(hosts: Hosts) -> None:
+        parts = (await hosts.start(Host("h1", Address("10.0.0.1", 7432)))).parts
+        for at_s, batch in {1: [full, other], 2: [full], 3: [well, full], 100: [other]}.items():
+            for what in batch:
+                parts.events.record("node", RangeId(0), what, at_ms=1000 * at_s)
+            await trio.sleep(1)
+        assert [event.what for event in await parts.cluster.events() if event.kind == "node"] == [full, other, well, full, other]
+
+    simulate(body)
