@@ -95,11 +95,13 @@ def link_problems(stores: Iterable[Row]) -> Iterator[str]:
 
 
 def disk_problems(stores: Iterable[Row]) -> Iterator[str]:
-    """Say which disks are full or nearly so."""
+    """Say which disks are full or nearly so, and which nodes are slow."""
     for store in stores:
         free = None if not store["capacity_bytes"] else store["capacity_bytes"] - store["used_bytes"]
         if store["liveness"] == "full":
             yield f"the disk of node {store['node_id']} is full"
+        elif store.get("why_slow"):
+            yield f"node {store['node_id']} is slow: {store['why_slow']}"
         elif store["liveness"] == "slow":
             yield f"node {store['node_id']} is overloaded, or its disk is slow"
         elif free is not None and free < FREE_BYTES_MIN and store["liveness"] == "live":

@@ -8,6 +8,7 @@ import trio
 from msgspec.structs import asdict, replace
 
 from dsdb.cli.node_commands import store_notes
+from dsdb.cli.upgrade_check import disk_problems
 from dsdb.coordinator.moves import TransferLease
 from dsdb.env import Address
 from dsdb.kv.errors import KvError
@@ -94,6 +95,7 @@ def test_a_slow_node_has_no_leases_until_it_recovers(fault: Fault, cause: str) -
                 await two.parts.store.serve(TransferLeaseRequest(TABLES, StoreId(1)))
             stores = await two.parts.steering.stores()
             assert [store.liveness for store in stores] == ["slow", "live", "live"]
+            assert cause in next(disk_problems(map(asdict, stores)))
             assert all(cause in text for text in (next(store_notes(map(asdict, stores))), one.parts.readiness.problem()))
             assert not await events(two, "lease")
         await trio.sleep(40)
