@@ -24,6 +24,10 @@ from dsdb.cli.url_options import url_argument
 
 BUSY_S = 5.0
 """A draining node that has been silent for a shorter time may only be busy, so the command waits for it."""
+_LOW_SPACE_ADVICE = (
+    "Free some space. Inserts and updates fail while most nodes of a range have only their reserve left: "
+    "256 MiB, or a quarter of a smaller disk."
+)
 _COLUMNS = {
     "node_id": "node",
     "address": "address",
@@ -95,7 +99,7 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
             yield f"The disk of node {store['node_id']} is full. {advice}"
         capacity, used = store.get("capacity_bytes"), store.get("used_bytes")
         if store["liveness"] == "live" and isinstance(capacity, int) and isinstance(used, int) and capacity - used < FREE_BYTES_MIN:
-            yield f"The disk of node {store['node_id']} has only {max(capacity - used, 0) >> 20} MiB left. Free some space."
+            yield f"The disk of node {store['node_id']} has only {max(capacity - used, 0) >> 20} MiB left. {_LOW_SPACE_ADVICE}"
         if store.get("why_slow"):
             yield f"Node {store['node_id']} is slow, and gets no leases: {store['why_slow']}."
         elif store["liveness"] == "slow":

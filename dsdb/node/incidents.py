@@ -1,4 +1,4 @@
-"""Writes a node's fail-overs, lost leases, stalls and crashes to the event log.
+"""Writes a node's fail-overs, lost leases, stalls, crashes and lack of disk space to the event log.
 
     incidents of one kind   x x x x         x   x       x                     x
     events                       ▲ GATHER_S      ▲ PAUSE_MIN_S, then twice as long, …   after a quiet pause: GATHER_S again
@@ -81,6 +81,11 @@ class Incidents:
     def note_crash(self) -> None:
         """Note that this node has restarted after a crash.  If all nodes crash together, no other event shows that."""
         self._events.record("crash", RangeId(0), f"node {self._node_id} has restarted after a crash, a kill or a loss of power")
+
+    def note_reserve(self, is_reached: bool) -> None:
+        """Note that this node's disk has only its reserve left, or has room again."""
+        what = "has no room for new rows: its disk has only its reserve left" if is_reached else "has room for new rows again"
+        self._events.record("disk", RangeId(0), f"node {self._node_id} {what}")
 
     def _add(self, kind: _Kind, range_id: RangeId | None, ago_s: float = 0.0) -> _Batch:
         batch = kind.batch = kind.batch or _Batch(self._clock.wall_ms() - int(ago_s * 1000))

@@ -400,6 +400,7 @@ class NodeParts:
     def _wire_cluster_view(self) -> None:
         """Create the view of the cluster for statements."""
         self.incidents = Incidents(self.identity.node_id, self.events, self._clock)
+        self.store.disk_health.on_reserve = self.incidents.note_reserve
         self.store.on_lease_lost = self.incidents.note_lost_lease
         self.store.on_failover = lambda range_id, former: self.incidents.note_failover(range_id, self._node_of(former))
         self.activity = Activity(

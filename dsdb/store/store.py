@@ -178,7 +178,7 @@ class Store(LoopEvents):
     def _add_callbacks(self) -> None:
         self._descriptor_callbacks: list[Callable[[RangeDescriptor, bool], None]] = []
         self._lease_callbacks: list[Callable[[RangeId, bool], None]] = []
-        self._is_draining, self.slowness = False, self._context.slowness
+        self._is_draining, self.slowness, self.disk_health = False, self._context.slowness, self._context.disk_health
         self.ticker.lease_withdrawal.on_slowness.append(self._avoid_leases)
         self.leases_lost = 0
         """Leases that ended here other than by a transfer, a merge or the removal of the replica."""
@@ -616,6 +616,7 @@ class Store(LoopEvents):
             "replicas": float(len(replicas)),
             "leases": float(sum(replica.holds_lease(now) for replica in replicas)),
             "refuses_writes": float(self.refuses_writes),
+            "disk_at_reserve": float(bool(self.disk_health.space)),
             "slow": float(bool(self.slowness.cause)),
             "groups_awake": float(len(self._loop.awake)),
             "proposals_pending": float(sum(len(replica.pending) for replica in replicas)),

@@ -98,4 +98,5 @@ def test_the_list_of_nodes_points_out_a_shared_address() -> None:
 def test_the_list_of_nodes_names_a_nearly_full_disk_that_still_takes_writes() -> None:
     capacities = {1: 117 << 20, 2: 612 << 20, 3: None}
     stores = [{"node_id": node, "liveness": "live", "used_bytes": 100 << 20, "capacity_bytes": size} for node, size in capacities.items()]
-    assert list(store_notes(stores)) == ["The disk of node 1 has only 17 MiB left. Free some space."]
+    (note,) = store_notes(stores)
+    assert note.startswith("The disk of node 1 has only 17 MiB left. Free some space. Inserts and updates fail while")

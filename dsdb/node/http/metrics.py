@@ -38,6 +38,11 @@ def health(parts: "NodeParts | None") -> tuple[bool, dict[str, Any]]:
     if (state := parts.store.stores_refusing_writes().get(parts.identity.store_id)) is not None:
         hint = describe_refusal(parts.identity.node_id, state)
         hint += " Free some space; a range takes writes only while most of its nodes have room." if state is DiskState.FULL else ""
+    elif hint is None and parts.store.disk_health.space:
+        hint = (
+            f"The disk of node {parts.identity.node_id} has only its reserve left. "
+            "Free some space; a range takes new rows only while most of its nodes have more."
+        )
     return problem is None, {
         "status": "ok" if problem is None else "unavailable",
         "reason": problem,

@@ -14,6 +14,7 @@ Not here: how a store reacts (`lease_withdrawal`, `write_admission`).
 
 import enum
 import logging
+from collections.abc import Callable
 from weakref import WeakSet
 
 from dsdb.env.clock import Clock
@@ -36,6 +37,8 @@ ROOMY_RESERVES = 2.0
 """With less free space than so many reserves, a store rewrites blocks only where it must."""
 MEASURE_S = 0.05
 """Time between two measurements of the free space, while the store takes writes."""
+RECOVERY_S = 10.0
+"""A disk is reported to have room again after so long above its reserve.  Flushes and compactions cross that limit often."""
 PROBE_KEY = b"\xff" * 8192
 """Deleting this key, which never exists, tests for room.  It is longer than the rest of a page at the end of the engine's log."""
 
@@ -78,6 +81,10 @@ class DiskHealth:
         """The last reports of other stores, except UNREPORTED."""
         self.space = DiskState.UNREPORTED
         """LOW or LOWEST while this disk is within its reserve."""
+        self.on_reserve: Callable[[bool], None] = lambda _: None
+        """Called at a tick if the disk has reached its reserve (True), or has room again."""
+        self._at_reserve_at: float | None = None
+        """The last tick within the reserve; None after a recovery."""
         self.unmerged: WeakSet[ProvisionalBlocks] = WeakSet()
         """The block intents of the ranges that have some to merge."""
         self._merge_bytes = 0
@@ -93,6 +100,13 @@ class DiskHealth:
         if now - self._measured_at >= MEASURE_S:
             self._measured_at = now
             self._measure()
+            if self.space:
+                if self._at_reserve_at is None:
+                    self.on_reserve(True)
+                self._at_reserve_at = now
+            elif self._at_reserve_at is not None and now - self._at_reserve_at >= RECOVERY_S:
+                self._at_reserve_at = None
+                self.on_reserve(False)
 
     def _measure(self) -> None:
         self.unmerged.difference_update([blocks for blocks in self.unmerged if not blocks])

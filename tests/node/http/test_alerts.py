@@ -11,11 +11,12 @@ import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.node.http.metrics import health
 from dsdb.session.console import ConsoleRequest, ConsoleText
 from dsdb.session.web_client import WebClient
 from dsdb.sql.catalog.jobs.subscriptions import Report, Subscription, put_row
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.engine.port import DiskSpace, WriteBatch
 from dsdb.storage.errors import DiskFullError
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.node.prometheus import PAGES, RULES, Prometheus, exposition
@@ -93,6 +94,30 @@ def test_both_ends_report_a_broken_link_until_it_is_mended() -> None:
         assert prometheus.firing("DsdbLinkBroken") == {}
 
     simulate(body)
+
+
+@on_one_node
+async def test_a_disk_at_its_reserve_shows_in_an_alert_the_health_and_one_event(host: Host, tmp_path: Path) -> None:
+    async def leave_free(mib: int, seconds: float) -> None:
+        vars(host.engine)["disk_space"] = lambda: DiskSpace(1 << 40, mib << 20)
+        await trio.sleep(seconds)
+
+    prometheus = Prometheus([host])
+    for mib in (200, 300, 200):
+        await leave_free(mib, 1)
+    await run(host, "INSERT INTO t VALUES (2)", fails="53100")
+    prometheus.scrape(minutes=2)
+    assert prometheus.firing("DsdbDiskAtReserve", *QUORUM) == {"DsdbDiskAtReserve": ["h1"]}
+    await host.parts.readiness._check()  # otherwise `health` waits for the event loop
+    is_ready, body = health(host.parts)
+    assert (is_ready, "only its reserve" in body["hint"]) == (True, True)
+    await leave_free(300, 12)
+    prometheus.scrape(minutes=2)
+    assert prometheus.firing("DsdbDiskAtReserve") == {}
+    assert [event.what for event in await host.parts.cluster.events() if event.kind == "disk"] == [
+        "node 1 has no room for new rows: its disk has only its reserve left",
+        "node 1 has room for new rows again",
+    ]
 
 
 def test_a_node_that_keeps_stalling_is_slow() -> None:

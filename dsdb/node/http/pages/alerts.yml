@@ -50,6 +50,12 @@ groups:
         annotations:
           summary: "Less than 15% of the disk of {{ $labels.instance }} is free"
           description: "A node with a full disk takes no writes. Free some space, enlarge the disk, or add nodes."
+      - alert: DsdbDiskAtReserve
+        expr: dsdb_store_disk_at_reserve == 1
+        for: 30s
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has only its reserve left"
+          description: "Inserts and updates fail if that holds for most replicas of a range. Free some space, or drop a table."
       - alert: DsdbDiskRefusesWrites
         expr: dsdb_store_refuses_writes == 1
         for: 30s
