@@ -214,7 +214,8 @@ def _added(blocks: Blocks, entry: BlockEntry, content: Content, limits: BlockLim
     contents = [content, *[read_content(blocks, run, with_history=False) for run in entry.each_run[kept:]]]
     for run in entry.each_run[kept:]:
         blocks.forget_keys(run)
-    pauses = [None] if sum(len(each.keys) for each in contents) > limits.rows_max // 2 else []
+    is_wide = sum([run.chunk_bytes for run in entry.each_run[kept:]]) > STEP_BYTES
+    pauses = [None] if is_wide or sum(len(each.keys) for each in contents) > limits.rows_max // 2 else []
     yield from pauses
     content = in_key_order(contents)
     yield from pauses

@@ -27,6 +27,7 @@ from dsdb.storage.columnar.caches.column_cache import Cover, merged_bytes
 from dsdb.storage.columnar.format.chunk import Patch
 from dsdb.storage.columnar.format.directory_entry import Extents
 from dsdb.storage.columnar.scans.merge import (
+    OVERLAY_BYTES_MAX,
     REGIONS_AT_ONCE_MAX,
     Columns,
     Step,
@@ -39,6 +40,7 @@ from dsdb.storage.columnar.scans.merge import (
     whole_block_columns,
     whole_region_columns,
 )
+from dsdb.storage.columnar.scans.overlay import value_bytes
 from dsdb.storage.columnar.scans.regions import Region, Request, ScanCounts, regions, without_block
 from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
 from dsdb.storage.engine.cache_misses import CacheMiss
@@ -198,12 +200,14 @@ def _combine(
 
 def _portions(found: Sequence[Region]) -> Iterator[Sequence[Region]]:
     """Divide regions into portions whose rows over blocks are decoded together."""
-    begin = rows = 0
+    begin = rows = size_bytes = 0
     for at, region in enumerate(found, 1):
-        rows += len(region.over[0])
-        if rows >= DECODED_ROWS or at - begin >= DECODED_REGIONS or at == len(found):
+        if region.over[0]:
+            rows += len(region.over[0])
+            size_bytes += value_bytes(region.over)
+        if rows >= DECODED_ROWS or size_bytes >= OVERLAY_BYTES_MAX or at - begin >= DECODED_REGIONS or at == len(found):
             yield found[begin:at]
-            begin, rows = at, 0
+            begin, rows, size_bytes = at, 0, 0
 
 
 def _is_overlaid(region: Region) -> bool:

@@ -23,6 +23,7 @@ from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import CachedBatch
 from dsdb.storage.columnar.format.chunk import Patch
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, may_match
+from dsdb.storage.columnar.scans.overlay import value_bytes
 from dsdb.storage.columnar.scans.regions import Region, Request, regions
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_type, batch_of, field_name, narrow_type
@@ -34,8 +35,8 @@ with deferrable_imports():
 
 REGIONS_AT_ONCE_MAX = 32
 """Regions whose rows from the delta are decoded together.  Each call costs some 0.4 ms for any number of rows."""
-OVERLAY_ROWS_MAX = 16_384
-"""Rows from the delta that are decoded together.  The last region may exceed this."""
+OVERLAY_ROWS_MAX, OVERLAY_BYTES_MAX = 16_384, 2 << 20
+"""Rows from the delta that are decoded together, and their bytes.  The last region may exceed these."""
 STEP_BYTES = 1 << 20
 """Stored bytes of a block that one step decodes, as far as whole columns allow: some milliseconds."""
 FEW_ROWS_MAX = 64
@@ -179,7 +180,7 @@ def region_groups(found: Iterator[Region | None], at_once_max: int) -> Iterator[
     at_once = 1
     while True:
         chosen: list[Region] = []
-        rows = 0
+        rows = size_bytes = 0
         conflict: IntentsFoundError | None = None
         try:
             for region in found:
@@ -187,8 +188,10 @@ def region_groups(found: Iterator[Region | None], at_once_max: int) -> Iterator[
                     yield []
                     continue
                 chosen.append(region)
-                rows += len(region.over[0])
-                if rows >= OVERLAY_ROWS_MAX or len(chosen) == at_once:
+                if region.over[0]:
+                    rows += len(region.over[0])
+                    size_bytes += value_bytes(region.over)
+                if rows >= OVERLAY_ROWS_MAX or size_bytes >= OVERLAY_BYTES_MAX or len(chosen) == at_once:
                     break
         except IntentsFoundError as error:
             conflict = error

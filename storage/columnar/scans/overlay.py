@@ -137,6 +137,11 @@ def merge_layers(lower: Layer, upper: Layer) -> Layer:
     return keys, [merged[key] for key in keys]
 
 
+def value_bytes(layer: Layer) -> int:
+    """Return the size of a layer's row values."""
+    return sum(map(len, filter(None, layer[1])))
+
+
 def cut_layer(layer: Layer, start: bytes, end: bytes) -> Layer:
     """Return the part of a layer in [start, end)."""
     keys, values = layer

@@ -24,7 +24,7 @@ from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.caches.write_tracker import Segment
 from dsdb.storage.columnar.format.chunk import Patch
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds, may_match
-from dsdb.storage.columnar.scans.overlay import Layer, LayerStream, VersionPicker, cut_layer, merge_layers
+from dsdb.storage.columnar.scans.overlay import Layer, LayerStream, VersionPicker, cut_layer, merge_layers, value_bytes
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.encoding.references import FLAG
 from dsdb.storage.engine.cache_misses import Place
@@ -37,6 +37,8 @@ Places = npt.NDArray[np.int64]
 DELTA_CHUNK_ROWS = 4096
 KEPT_ROWS_MAX = 4 * DELTA_CHUNK_ROWS
 """Regions with up to this number of rows over a block are cached.  With more rows the block will be folded soon."""
+REGION_BYTES = 4 << 20
+"""Bytes of rows over a block that end a region, because one step decodes all of them."""
 NO_WRITES: Layer = ([], [])
 
 
@@ -193,7 +195,7 @@ def _merge(blocks: Blocks, entry: BlockEntry | None, request: Request, picker: V
     # A block with many rows over it gives several regions, so that their size is bounded.
     over = NO_WRITES
     for piece in stream.below(end):
-        if len(over[0]) >= request.delta_rows:
+        if len(over[0]) >= request.delta_rows or (over[0] and value_bytes(over) >= REGION_BYTES):
             span = Span(at, key_after(over[0][-1]))
             yield _block_region(blocks, entry, request, span, over)
             at, over = span.end, NO_WRITES

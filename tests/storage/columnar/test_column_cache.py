@@ -385,3 +385,20 @@ def test_chunks_shared_by_row_reads_count_once(world: World) -> None:
     blocks.row_values(entry, [0])
     blocks.row_values(entry, [1])
     assert by_rows.size_bytes <= whole.size_bytes + 512, "the plan itself takes some bytes"
+
+
+@pytest.mark.parametrize("scan", [merge.scan_steps, scan_tables])
+@pytest.mark.parametrize("prefix", [KEYS[2], b"x"], ids=["over a block", "after the blocks"])
+def test_a_step_decodes_few_wide_rows(world: World, monkeypatch: pytest.MonkeyPatch, scan, prefix: bytes) -> None:
+    wide = RowLayout(layout_id=2, columns=(NUMBER, LayoutColumn(column_id=2, kind=Kind.TEXT)))
+    batch, value = world.engine.new_batch(), codec_for(wide).encode((1, "x" * 16_000))
+    for number in range(1000):
+        mvcc.put(batch, prefix + b"%04d" % number, Timestamp(20), value)
+    world.engine.write(batch)
+    decoded, decode, rows = [], merge.decode_batches, 0
+    monkeypatch.setattr(merge, "decode_batches", lambda values, *rest: decoded.extend(values) or decode(values, *rest))
+    for step in scan(world.frozen(), Request(SPAN, View(Timestamp(20))), Columns(wide.columns, {1: LAYOUT, 2: wide})):
+        assert sum(map(len, decoded)) < 6 << 20
+        decoded.clear()
+        rows += 0 if step.batch is None else selected_row_count(step.batch)
+    assert rows == 1000 + len(KEYS)
