@@ -128,6 +128,24 @@ async def in_turn(run: Callable[[Callable[[], T]], Awaitable[T]], compute: Calla
     return await run(charged(compute, holds_gil=holds_gil))
 
 
+async def in_turn_by_processor(run: Callable[[Callable[[], None]], Awaitable[None]], compute: Callable[[], None]) -> None:
+    """Do as `in_turn`, for a function that causes no work elsewhere.  The next rest follows only from its processor time.
+
+    On a busy node, a call takes several times as long as that: it waits for the thread, the interpreter's lock and the loop.
+    """
+    used_s = 0.0
+
+    def timed() -> None:
+        nonlocal used_s
+        began_s = time.thread_time()
+        compute()
+        used_s = time.thread_time() - began_s
+
+    await in_turn(run, timed)
+    if (scheduler := CURRENT.scheduler) is not None and (work := _WORK.get()) is not None:
+        work.resumed_at = max(work.resumed_at, scheduler.now() - used_s)
+
+
 def charged(compute: Callable[[], T], *, holds_gil: bool = False) -> Callable[[], T]:
     """Wrap a function that another thread will call, so that its processor time counts as slices of the current work."""
     if (scheduler := CURRENT.scheduler) is None:

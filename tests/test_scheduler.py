@@ -12,7 +12,18 @@ import trio.testing
 
 from dsdb.env.poller import Watch, current_poller, install_poller
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.scheduler import CURRENT, FREE_SLICES, SHARE_AWAITED, SHARE_MIN, SLICE_S, STEP_MAX_S, begin_work, in_turn, turn
+from dsdb.scheduler import (
+    CURRENT,
+    FREE_SLICES,
+    SHARE_AWAITED,
+    SHARE_MIN,
+    SLICE_S,
+    STEP_MAX_S,
+    begin_work,
+    in_turn,
+    in_turn_by_processor,
+    turn,
+)
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
 
@@ -247,6 +258,21 @@ async def test_time_in_a_thread_makes_work_long(loop, nursery):
         assert loop.slept_s == 0
         await in_turn(run, lambda: None)
     assert loop.now == pytest.approx(0.1 / SHARE_MIN)
+
+
+@scheduled
+async def test_a_computation_can_rest_for_its_processor_time_only(loop, nursery):
+    async def run(compute):
+        loop.step("wait for the thread", 0.1)
+        compute()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(time, "thread_time", loop.current_time)
+        CURRENT.scheduler.adapt(is_full=True)
+        begin_work()
+        await in_turn_by_processor(run, lambda: loop.step("thread", 0.05))
+        await turn()
+    assert loop.now == pytest.approx(0.1 + 0.05 / SHARE_MIN)
 
 
 @scheduled

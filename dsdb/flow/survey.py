@@ -31,7 +31,7 @@ from dsdb.flow.scanning import Piece, Scanner, ScanSource
 from dsdb.kv.errors import KvError, KvErrorDetail, sentence
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
-from dsdb.scheduler import in_turn, turn
+from dsdb.scheduler import in_turn_by_processor, turn
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ports.stages import TableScan
 from dsdb.sql.ports.transactions import RangeUnavailableError
@@ -159,7 +159,7 @@ class SurveyRunner:
 
     async def _add_together(self, few: list[pa.RecordBatch], gathering: Gathering) -> None:
         if few:
-            await in_turn(self._worker.run, partial(gathering.add, pa.concat_batches(few), 1.0))
+            await in_turn_by_processor(self._worker.run, partial(gathering.add, pa.concat_batches(few), 1.0))
             few.clear()
 
     async def _segments(self, piece: Piece, request: SurveyRequest, gathering: Gathering) -> list[_Segment]:
@@ -207,7 +207,7 @@ class SurveyRunner:
                             await self._add_together(few, gathering)
                     else:
                         for step in gathering.steps(batch, weight, is_counted=is_looked_into):
-                            await in_turn(self._worker.run, step)
+                            await in_turn_by_processor(self._worker.run, step)
                     read_to = end
                     if request.work_share < 1:
                         begun = await self._traffic.limit(begun, request.work_share)
