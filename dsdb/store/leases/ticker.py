@@ -7,6 +7,8 @@ Invariants:
 - Support is requested only from stores that hold replicas of groups led here.
 - While no node runs statements, a store *rests*: it leaves out every second round of requests, if its peers grant a grace period of that
   length.  So its leases have no gaps, and it may be as late as before without an election.
+- A store whose ticks keep being late beside steady traffic is overloaded, and asks for a grace period too.  A stall then suspends its
+  leases, but causes no elections, which would add to the load.  A store that is slower than its peers asks for none.
 - When a store falls silent or returns, only the replicas concerned are visited (`ReplicasByLeader`).
 - When very many replicas must act at once, because their leader's store is lost or back, they are woken a few at a time and not ticked
   before.  Otherwise this store would be too busy to renew its own leases.  Replicas with waiting requests go first.  If ticks are late, the
@@ -30,6 +32,7 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import has_writing_quorum
 from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.liveness import PAUSE_S
 from dsdb.store.shared.messages import ReplicaNotice, StoreFrame, SupportRequest
 from dsdb.store.shared.slowness import TIMER_SLACK
 
@@ -65,6 +68,10 @@ BUSY_LATE_S = 0.02
 """A tick that is this late shows that the store is not idle, even if its groups are quiet."""
 BUSY_S = 3.0
 """Time after such a tick, or the waking of a group, until the store counts as idle."""
+USUAL_LAG_SHARE = 0.2
+"""Ticks may be late for this share of the time.  Their further delays add up to the grace period of an overloaded store."""
+STALL_COUNTED_S = 0.25
+"""One tick adds at most so much, and the grace period begins above it.  So a single stall delays no fail-over."""
 BACKOFF_DOUBLINGS_MAX = 3
 """So an election may take about three seconds."""
 TICK_DITHER, DITHER_S = 0.2, 1.0
@@ -110,6 +117,10 @@ class ReplicasByLeader:
         """Drop a replica that was removed."""
         self.note(range_id, None, leads=False)
 
+    def leads(self, range_id: RangeId) -> bool:
+        """Return whether a replica was last recorded as a leader."""
+        return range_id in self._leading
+
     def leading(self) -> list[RangeId]:
         """Return the ranges whose replicas here lead, ascending."""
         return sorted(self._leading)
@@ -136,6 +147,8 @@ class Ticker:
         self._next_request = 0.0
         self._idle_interval_s = max(context.config.support_interval_s, context.config.support_duration_s / IDLE_REQUESTS)
         self._busy_until = self._dither_until = 0.0
+        self._lags_until = 0.0
+        """When USUAL_LAG_SHARE will have made up for the delays of the ticks so far."""
         self._may_skip = False
         """The next round of requests may be left out."""
         self._peers: list[StoreId] = []
@@ -286,13 +299,17 @@ class Ticker:
 
     def on_role(self, replica: Replica, change: RoleChange) -> None:
         """Handle a new role, term or leader."""
-        context = self._context
+        context, has_led = self._context, self._by_leader.leads(replica.range_id)
         replica.recheck_lease()
         self._note_leader(replica)
         if change.leader != NO_REPLICA:
             self._cancel_wake(replica)
         elif change.term > replica.raft.followed_term and replica.raft.vote not in (NO_REPLICA, replica.replica_id):
             self._put_off_campaign(replica)
+        elif has_led and replica.raft.vote == NO_REPLICA:
+            # A newer term has deposed it.  If the voters support this store again, as after a stall, no other replica can win.  An election
+            # timeout would take seconds, because it counts ticks, which an overload delays.
+            replica.campaign_at = context.clock.now() + self.campaign_delay_s + 2 * context.config.campaign_jitter_s
         if change.role is Role.LEADER:
             self._ask_support_for(replica, context.clock.now())
         else:
@@ -345,6 +362,7 @@ class Ticker:
             self.lease_withdrawal.measure(now, late_s := max(now - self._due_at, 0.0))
             if late_s > TIMER_SLACK * context.config.tick_interval_s:
                 self._dither_until = now + DITHER_S
+                self._note_lag(now, late_s)
         self.lease_withdrawal.tick(self._leaders, self._needed_peers, now)
         if self._is_barred and not context.liveness.is_barred(now):
             self._is_barred = False
@@ -424,7 +442,7 @@ class Ticker:
                         replica.raft.report_alive(replica_id)
             self._inquire_when_orphaned(replica, now)
             if replica.raft.leader != NO_REPLICA or self._rounds % _election_backoff(replica) == 0:
-                replica.raft.tick(replica.is_leader and _is_supported(replica, now))
+                replica.raft.tick(replica.is_leader and (_is_supported(replica, now) or self._overload_grace_s(now) > 0))
             if replica.raft.has_ready:
                 self._loop.mark(range_id)
 
@@ -503,7 +521,7 @@ class Ticker:
         # An idle store asks at round times, at which the node's other timers end too (`env/beats`).
         self._next_request = now + config.support_interval_s if is_busy else (now // self._idle_interval_s + 1) * self._idle_interval_s
         enough_until = now + config.support_duration_s * PATIENT_PART
-        grace_s = self._idle_interval_s if self._rests(now) else 0.0
+        grace_s = self._idle_interval_s if self._rests(now) else self._overload_grace_s(now)
         peers = self._needed_peers(now)
         for store in peers:
             may_wait = is_busy and liveness.supported_until(store) > enough_until
@@ -512,6 +530,17 @@ class Ticker:
         # All stores of a machine leave out the same rounds, and so wake together.
         is_even = now // self._idle_interval_s % 2 == 0
         self._may_skip = bool(grace_s and peers) and is_even and liveness.round_trip_s(now) < grace_s / 2
+
+    def _note_lag(self, now: float, late_s: float) -> None:
+        if self._context.traffic.is_steady:
+            until = max(self._lags_until, now) + min(late_s, STALL_COUNTED_S) / USUAL_LAG_SHARE
+            self._lags_until = min(until, now + PAUSE_S / USUAL_LAG_SHARE)
+
+    def _overload_grace_s(self, now: float) -> float:
+        """Return by how much longer than its support this store may stall; 0 unless it is overloaded."""
+        if self._context.slowness.cause:
+            return 0.0
+        return max(self._lags_until - (now + STALL_COUNTED_S / USUAL_LAG_SHARE), 0.0) * USUAL_LAG_SHARE
 
     def _rests(self, now: float) -> bool:
         return now >= max(self._busy_until, self._context.traffic.active_at + REST_AFTER_S)

@@ -28,7 +28,7 @@ from dsdb.kv.ids import StoreId
 from dsdb.store.shared.messages import SupportGrant, SupportRequest
 
 PAUSE_S = 2.0
-"""The pause that a store of a released version announces before it collects garbage."""
+"""The pause that a store of a released version announces before it collects garbage, and the longest grace period."""
 FAR_S = 0.008
 """From this round-trip time on, saving one is worth a further message and a follower that cannot batch (rule 66)."""
 ROUND_TRIPS_KEPT = 8
