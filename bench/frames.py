@@ -140,10 +140,11 @@ def assert_comes_back(connection: Any, frame: Any, keep_types: bool = True) -> N
         polars.testing.assert_frame_equal(_frame(connection, "TABLE stored", "pl"), frame)
 
 
-def _fetch_seconds(connection: Connection, rows: int) -> dict[str, float]:
-    connection.execute(f"""
-        CREATE TABLE large AS SELECT n::bigint AS id, n % 1000 AS customer, n * 0.5::float8 AS weight, 'city ' || n % 100 AS city,
-            (n % 10000 * 0.01)::numeric(10,2) AS price, DATE '2024-01-01' + n % 365 AS day FROM generate_series(1, {rows}) n""")
+def _fetch_seconds(connection: Connection, theirs: Any, rows: int) -> dict[str, float]:
+    large = theirs.execute(f"""
+        SELECT n AS id, n % 1000 AS customer, n * 0.5::float8 AS weight, 'city ' || n % 100 AS city,
+            (n % 10000 * 0.01)::numeric(10,2) AS price, DATE '2024-01-01' + (n % 365)::int AS day FROM range({rows}) r(n)""")
+    connection.cursor().adbc_ingest("large", large.to_arrow_table(), primary_key=["id"])
     seconds: dict[str, list[float]] = {"df": [], "fetch_df": []}
     for method in [*seconds] * 7:
         began = time.process_time()
@@ -162,7 +163,7 @@ def _figures(ours: Connection, theirs: Any, rows: int) -> Iterator[tuple[str, st
             for connection, keep_types in ((ours, True), (ours, False), (theirs, False))
         )
         yield f"frames, types of {library} that come back", f"{kept} of {frame.shape[1]}", f"{plain} without keep_types; DuckDB {duck}"
-    seconds = _fetch_seconds(ours, rows)
+    seconds = _fetch_seconds(ours, theirs, rows)
     yield f"frames, processor time of df() for {rows:,} rows", f"{seconds['df'] / seconds['fetch_df']:.2f} × fetch_df()", ""
 
 
