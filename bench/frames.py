@@ -141,12 +141,12 @@ def assert_comes_back(connection: Any, frame: Any, keep_types: bool = True) -> N
 
 
 def _fetch_seconds(connection: Connection, theirs: Any, rows: int) -> dict[str, float]:
-    large = theirs.execute(f"""
+    large = theirs.sql(f"""
         SELECT n AS id, n % 1000 AS customer, n * 0.5::float8 AS weight, 'city ' || n % 100 AS city,
             (n % 10000 * 0.01)::numeric(10,2) AS price, DATE '2024-01-01' + (n % 365)::int AS day FROM range({rows}) r(n)""")
     connection.cursor().adbc_ingest("large", large.to_arrow_table(), primary_key=["id"])
     seconds: dict[str, list[float]] = {"df": [], "fetch_df": []}
-    for method in [*seconds] * 7:
+    for method in [*seconds] * 5:
         began = time.process_time()
         getattr(connection.execute("SELECT * FROM large"), method)()
         seconds[method].append(time.process_time() - began)

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
 _UTC = frozenset({"utc", "etc/utc", "gmt", "etc/gmt", "zulu", "z", "+00:00", "-00:00"})
 _WITHOUT_ZONE = frozenset(map(str, (DATE, TIME, TIMESTAMP)))
+_CHUNK_ROWS_MIN = 1_024
 _CAPSULES = ("__arrow_c_stream__", "__arrow_c_array__")
 
 
@@ -249,7 +250,9 @@ def _pandas_table(frame: Any, keeps_structs: bool) -> "pa.Table":
     table = pa.Table.from_pandas(frame, preserve_index=False)
     for place in places:
         table = table.set_column(place, table.field(place).with_metadata(JSON_TEXTS), table.column(place))
-    return table
+    # `concat` leaves a chunk for each of its frames, and each chunk would be a message.
+    is_scattered = any((column.num_chunks - 1) * _CHUNK_ROWS_MIN > len(column) for column in table.columns)
+    return table.combine_chunks() if is_scattered else table
 
 
 def _has_uuid_lists(column: Any) -> bool:

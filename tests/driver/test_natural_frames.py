@@ -16,6 +16,7 @@ import dsdb
 from bench import frames
 from dsdb.driver.connection import Connection
 from dsdb.driver.frames.natural_types import natural_batch, natural_schema
+from dsdb.driver.tables import TableSource
 from dsdb.protocol.messages import Column
 from dsdb.session.native.answer import ArrowMessages
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
@@ -157,6 +158,11 @@ def test_a_value_beyond_a_kept_type_widens_it(connection: Connection) -> None:
     connection.cursor().adbc_ingest("seconds", pa.table({"at": pa.array([0], pa.timestamp("s"))}), keep_types=True)
     connection.execute("UPDATE seconds SET at = at + INTERVAL '0.5 seconds'")
     assert connection.execute("TABLE seconds").df()["at"].tolist() == [pd.Timestamp(500, unit="ms")]
+
+
+def test_many_concatenated_frames_are_sent_as_one_batch() -> None:
+    frame = pd.concat([pd.DataFrame({"name": pd.array(["a"], "string[pyarrow]")})] * 50)
+    assert [len(batch) for batch in TableSource(frame).pieces()] == [50]
 
 
 def test_nanoseconds_are_truncated_only_on_request(connection: Connection) -> None:
