@@ -146,7 +146,7 @@ def _fetch_seconds(connection: Connection, theirs: Any, rows: int) -> dict[str, 
             (n % 10000 * 0.01)::numeric(10,2) AS price, DATE '2024-01-01' + (n % 365)::int AS day FROM range({rows}) r(n)""")
     connection.cursor().adbc_ingest("large", large.to_arrow_table(), primary_key=["id"])
     seconds: dict[str, list[float]] = {"df": [], "fetch_df": []}
-    for method in [*seconds] * 5:
+    for method in [*seconds] * 9:
         began = time.process_time()
         getattr(connection.execute("SELECT * FROM large"), method)()
         seconds[method].append(time.process_time() - began)

@@ -92,6 +92,24 @@ def test_values_beyond_the_types_of_pandas_are_refused(connection: Connection, v
         cursor.df()
 
 
+@pytest.mark.parametrize("missing", [0, 200])
+def test_columns_of_many_batches_are_whole_and_writable(connection: Connection, missing: int) -> None:
+    numbers = f"SELECT nullif(g, {missing}) AS n FROM generate_series(1, 300) g"
+    frame = connection.execute(f"SELECT n::float8, n * -0.5 AS p, DATE '1969-12-01' + n AS d, n AS i FROM ({numbers}) s").df()
+    assert frame["p"].equals(frame["n"] / -2)
+    assert frame["n"].equals((frame["d"] - pd.Timestamp("1969-12-01")) / pd.Timedelta(days=1))
+    frame.loc[0] = frame.loc[1]
+    assert frame.duplicated().sum() == 1
+
+
+def test_infinite_dates_pass_through_pandas(connection: Connection) -> None:
+    connection.execute("CREATE TABLE ends AS SELECT unnest('{infinity,-infinity,2024-02-29,NULL}'::date[]) AS d")
+    connection.cursor().adbc_ingest("ends", connection.execute("TABLE ends").df(), "append")
+    assert connection.execute("SELECT count(*) FROM ends GROUP BY d").fetchall() == [(2,)] * 4
+    assert connection.execute("SELECT NULL::date, NULL::numeric(30,2)").df().isna().all(axis=None)
+    assert connection.execute("TABLE ends LIMIT 0").df()["d"].dtype == "datetime64[us]"
+
+
 def test_a_late_large_sum_widens_a_whole_result_and_fails_a_stream(connection: Connection) -> None:
     query = f"SELECT sum({2**55}) OVER (ORDER BY n) AS x FROM generate_series(1, 300) n ORDER BY n"
     assert connection.execute(query).arrow()["x"].to_pylist() == [n * 2**55 for n in range(1, 301)]

@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 _AS_TEXT = "Cast it to text, or fetch it as Arrow."
+_UNCOPIED_COLUMNS_MAX = 32
+"""Each stays a block of its own, and pandas warns about a frame of many blocks."""
 _Conversion: TypeAlias = "Callable[[pa.ChunkedArray, Column], Any]"
 
 
@@ -74,7 +76,8 @@ def _pandas_frame(pandas: ModuleType, table: "pa.Table", columns: Sequence[Colum
     decimals = {field.type: pandas.ArrowDtype(field.type) for field in table.schema if pa.types.is_decimal(field.type)}
     frame: pd.DataFrame = others.to_pandas(types_mapper=decimals.get, integer_object_nulls=True)
     if special:
-        added = pandas.DataFrame({str(at): made for at, made in special.items()}, index=pandas.RangeIndex(table.num_rows))
+        by_name = {str(at): made for at, made in special.items()}
+        added = pandas.DataFrame(by_name, index=pandas.RangeIndex(table.num_rows), copy=len(special) > _UNCOPIED_COLUMNS_MAX)
         frame = pandas.concat([frame, added], axis=1)[[str(at) for at in range(len(names))]]
     frame.columns = pandas.Index(names)
     return frame

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
+import numpy as np
 import pyarrow as pa
 
 from dsdb.driver.frames.data_frames import has_null_and_nan, library, pandas_frame, polars_frame, uuid_objects
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     import pandas as pd
     import polars as pl
 
+_COMPUTED = {pa.float64(): "float64", pa.timestamp("us"): "datetime64[us]"}
 _NULLABLE = {"bool": "boolean", "float": "Float32", "double": "Float64", "string": "string"} | {
     f"{prefix.lower()}{bits}": f"{prefix}{bits}" for prefix in ("Int", "UInt") for bits in (8, 16, 32, 64)
 }
@@ -37,7 +39,7 @@ def to_polars(table: pa.Table, columns: Sequence[Column]) -> "pl.DataFrame":
 
 
 def to_pandas(table: pa.Table, columns: Sequence[Column], *, exact: bool = False, always_nullable: bool = False) -> "pd.DataFrame":
-    """Convert a result with the types for pandas.  Raises DataError.
+    """Convert a result with the types for pandas.  The frame may share the table's memory.  Raises DataError.
 
     exact: refuse floats among which NULL could not be told from NaN.
     always_nullable: integers and booleans get nullable types even without a NULL, so that all parts of a result have the same.
@@ -70,4 +72,9 @@ def _column(pandas: ModuleType, values: pa.ChunkedArray, column: Column, always_
     lacks_null = (pa.types.is_integer(kind) or pa.types.is_boolean(kind)) and (always_nullable or values.null_count)
     if (lacks_null or kept.dtype == "nullable") and str(kind) in _NULLABLE:
         return pandas.api.types.pandas_dtype(_NULLABLE[str(kind)]).__from_arrow__(values)
+    if column.type.kind in (Kind.DECIMAL, Kind.DATE) and kind in _COMPUTED and values.num_chunks == 1 and not values.null_count:
+        # The conversion has made this memory, so the frame may change it.
+        (chunk,) = values.chunks
+        if len(chunk) and (buffer := chunk.buffers()[1]).is_mutable:
+            return np.frombuffer(buffer, _COMPUTED[kind], len(chunk), 8 * chunk.offset)
     return None

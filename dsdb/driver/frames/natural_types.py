@@ -17,11 +17,10 @@ Invariants:
 - The types of `natural_batch` depend on the columns alone, so a value that does not fit is an error.  `natural_table` takes a wider type.
 """
 
-import contextlib
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -63,8 +62,10 @@ def natural_table(
     converted = []
     for column, values in zip(columns, pa.Table.from_batches(shaped, schema).columns):
         converter = _Converter(column, exact, for_pandas, is_whole=True)
+        # A whole column of decimals or dates becomes one array, which pandas takes without a copy.
+        is_one = len(values) and column.type.kind in (Kind.DECIMAL, Kind.DATE) and kept_of(column.exposed_type) is None
         try:
-            chunks = list(map(converter.convert, values.chunks))
+            chunks = _chunks(converter.convert(values)) if is_one else list(map(converter.convert, values.chunks))
         except _NarrowTypeError:
             if for_pandas and _are_unsigned(values):
                 chunks = values.cast(pa.uint64()).chunks
@@ -182,11 +183,8 @@ class _Converter(NamedTuple):
 
     def _floats(self, decimals: pa.Array) -> pa.Array:
         """Return the nearest floats.  Arrow's cast can miss them by a bit, so that a price would not equal its literal."""
-        if decimals.type.scale <= _EXACT_POWER_MAX:
-            with contextlib.suppress(pa.ArrowInvalid):
-                unscaled = decimals.view(pa.decimal128(decimals.type.precision, 0)).cast(pa.int64())
-                if all(abs(bound or 0) < 10**_FLOAT_DIGITS for bound in pc.min_max(unscaled).as_py().values()):
-                    return pc.divide(unscaled.cast(pa.float64(), safe=False), float(10**decimals.type.scale))
+        if len(decimals) and decimals.type.scale <= _EXACT_POWER_MAX and _are_short(decimals):
+            return _computed(np.divide, decimals, float(10**decimals.type.scale), pa.float64())
         return self._parsed_floats(decimals.cast(pa.string()))
 
     def _parsed_floats(self, texts: pa.Array) -> pa.Array:
@@ -213,9 +211,9 @@ class _Converter(NamedTuple):
         return pa.array(days * DAY_MICROSECONDS + microseconds, pa.duration("us"), mask=np.asarray(intervals.is_null()))
 
     def _midnights(self, dates: pa.Array) -> pa.Array:
-        with contextlib.suppress(pa.ArrowInvalid):
-            return dates.cast(pa.timestamp("us"))
-        days = dates.view(pa.int32()).fill_null(0).to_numpy().astype(np.int64)
+        if len(dates) and all(abs(bound.value or 0) <= _DAYS_MAX for bound in pc.min_max(dates).values()):
+            return _computed(np.multiply, dates, DAY_MICROSECONDS, pa.timestamp("us"))
+        days = dates.cast(pa.int32()).fill_null(0).to_numpy().astype(np.int64)
         is_finite = np.abs(days) != INFINITIES[Kind.DATE]
         if (np.abs(days[is_finite]) > _DAYS_MAX).any():
             raise self._time_error("a date that is too late for pandas")
@@ -226,6 +224,31 @@ class _Converter(NamedTuple):
         return DataError(
             f'column "{self.column.name}" has {problem}', sqlstate="22008", hint="Cast it to text, or use fetch_arrow_table()."
         )
+
+
+def _are_short(decimals: pa.Array) -> bool:
+    """Tell whether no decimal has more digits than a float keeps."""
+    if decimals.type.precision <= _FLOAT_DIGITS:
+        return True
+    return all(not bound or bound.adjusted() + decimals.type.scale < _FLOAT_DIGITS for bound in pc.min_max(decimals).as_py().values())
+
+
+def _computed(function: np.ufunc, source: pa.Array, operand: float, kind: pa.DataType) -> pa.Array:
+    """Compute one array of 8-byte values from dates or short decimals.  Arrow's casts take several times as long."""
+    buffer = pa.allocate_buffer(8 * len(source))
+    rest = np.frombuffer(buffer, "float64" if pa.types.is_floating(kind) else "int64")
+    # A short decimal is the first of its two words.
+    word, step = ("int64", 2) if pa.types.is_decimal(source.type) else ("int32", 1)
+    for chunk in filter(len, _chunks(source)):
+        numbers = np.frombuffer(chunk.buffers()[1], word, step * len(chunk), source.type.byte_width * chunk.offset)[::step]
+        function(numbers, operand, out=rest[: len(chunk)], dtype=rest.dtype)
+        rest = rest[len(chunk) :]
+    validity = pa.concat_arrays(_chunks(source.is_valid())).buffers()[1] if source.null_count else None
+    return pa.Array.from_buffers(kind, len(source), [validity, buffer])
+
+
+def _chunks(values: "pa.Array | pa.ChunkedArray") -> list[pa.Array]:
+    return list(values.chunks) if isinstance(values, pa.ChunkedArray) else [values]
 
 
 def _uuid_texts(values: pa.Array) -> pa.Array:
