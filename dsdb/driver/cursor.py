@@ -27,8 +27,6 @@ from dsdb.sql.types.sql_type import SqlType
 with deferrable_imports():
     import html
 
-    from dsdb.driver.frames.natural_frames import to_pandas, to_polars
-    from dsdb.driver.frames.natural_types import natural_stream, natural_table
     from dsdb.files.client_columns import for_clients
 
 if TYPE_CHECKING:
@@ -298,6 +296,9 @@ class Cursor:
 
         exact: raise DataError if a number has more digits than its float, or an interval has months, which otherwise count 30 days.
         """
+        from dsdb.driver.frames.natural_frames import to_pandas
+        from dsdb.driver.frames.natural_types import natural_table
+
         columns = self._check_has_rows().shape.columns
         return self._fetch_received(
             lambda schema, rows: to_pandas(natural_table(columns, schema, rows, exact=exact, for_pandas=True), columns, exact=exact)
@@ -305,20 +306,29 @@ class Cursor:
 
     def pl(self, *, exact: bool = False) -> "polars.DataFrame":
         """Return the remaining rows as a Polars frame with types that compute.  exact: as for `df`."""
+        from dsdb.driver.frames.natural_frames import to_polars
+        from dsdb.driver.frames.natural_types import natural_table
+
         columns = self._check_has_rows().shape.columns
         return self._fetch_received(lambda schema, rows: to_polars(natural_table(columns, schema, rows, exact=exact), columns))
 
     def arrow(self, *, exact: bool = False) -> "pa.Table":
         """Return the remaining rows as an Arrow table with types that compute.  exact: as for `df`."""
+        from dsdb.driver.frames.natural_types import natural_table
+
         return self._fetch_received(partial(natural_table, self._check_has_rows().shape.columns, exact=exact))
 
     def arrow_for_pandas(self) -> "pa.Table":
         """Return the remaining rows as the Arrow table from which `read_sql` makes a frame."""
+        from dsdb.driver.frames.natural_types import natural_table
+
         return self._fetch_received(partial(natural_table, self._check_has_rows().shape.columns, for_pandas=True))
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
         """Stream the remaining rows to another library, with the types of `arrow`."""
         import pyarrow as pa
+
+        from dsdb.driver.frames.natural_types import natural_stream
 
         result = self._check_has_rows()
 

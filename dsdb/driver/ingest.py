@@ -20,10 +20,10 @@ from dsdb.errors import DatabaseError, NotSupportedError, OperationalError, Prog
 from dsdb.large_imports import deferrable_imports
 
 with deferrable_imports():
-    from dsdb.driver.frames.kept_types import KeptTypes
     from dsdb.files import text_rows
 
 if TYPE_CHECKING:
+    from dsdb.driver.frames.kept_types import KeptTypes
     from dsdb.driver.results import Answer
 
 MODES = ("create", "append", "replace", "create_append", "upsert")
@@ -78,6 +78,8 @@ def ingest(
     progress: Callable[[int], None] | None = None,
 ) -> int:
     """Insert rows into a table, as `Cursor.adbc_ingest` describes.  progress: called with the number of rows sent so far."""
+    from dsdb.driver.frames.kept_types import KeptTypes
+
     if mode not in MODES:
         raise ProgrammingError(f"the mode of an ingest is {mode!r}", hint=f"It is one of {', '.join(MODES)}.")
     if catalog_name not in (None, connection.database):
