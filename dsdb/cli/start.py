@@ -14,6 +14,7 @@ import gc
 import ipaddress
 import logging
 import os
+import shlex
 import signal
 import sys
 import threading
@@ -21,6 +22,7 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
+from urllib.parse import quote
 
 import click
 import msgspec
@@ -527,6 +529,23 @@ def _announce(config: NodeConfig, address: Address, http: Address | None, node: 
     if http is not None:
         scheme = "http" if config.certs_dir is None else "https"
         tell(f"console, metrics and health at {scheme}://{http}/", is_logged=False)
+    # These come last, because programs read the lines above by their order.
+    for command in _client_commands(config, address):
+        tell(f"connect with: {command}", is_logged=False)
+
+
+def _client_commands(config: NodeConfig, address: Address) -> list[str]:
+    """Return the commands with which dsdb's shell and psql reach a node as root."""
+    if config.certs_dir is not None and config.advertise is not None:  # the certificate may name only that host
+        address = Address(config.advertise.host, config.advertise.port or address.port)
+    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address.host, address.host)
+    ours = theirs = f"root@{Address(host, address.port)}/defaultdb"
+    if config.certs_dir is not None:
+        # A node's directory often lacks the client's certificate, which `dsdb cert` writes to certs by default.
+        certs = quote(str(config.certs_dir.absolute())) if (config.certs_dir / "client.root.crt").exists() else "certs"
+        ours += f"?certs_dir={certs}"
+        theirs += f"?sslmode=verify-full&sslrootcert={certs}/ca.crt&sslcert={certs}/client.root.crt&sslkey={certs}/client.root.key"
+    return [shlex.join(["dsdb", "sql", f"dsdb://{ours}"]), shlex.join(["psql", f"postgresql://{theirs}"])]
 
 
 def _ending_signals(config: NodeConfig) -> Sequence[str]:

@@ -20,6 +20,7 @@ from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
+from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string
@@ -202,6 +203,10 @@ def _statement(parser: Parser, production: Callable[[Parser], exp.Expr | OwnStat
 def _any_tree(parser: Parser) -> exp.Expr | OwnStatement:
     if parser.peek() in _ROW_VERBS:
         return _row_tree(parser)
+    # Before a statement, DESCRIBE means EXPLAIN.
+    if parser.peek() == "DESCRIBE" and parser.after(2) in ("", ".") and parser.after(1) != "SELECT":
+        parser.expect("DESCRIBE")
+        return ShowStatement(subject="columns", table=parser.name())
     if parser.take_one("EXPLAIN", "DESCRIBE"):
         options = take_explain_options(parser)
         if parser.peek() in ("EXPLAIN", "DESCRIBE"):

@@ -4,6 +4,7 @@ import threading
 import time
 from collections.abc import Iterator
 
+import psycopg
 import pytest
 
 import dsdb
@@ -118,3 +119,10 @@ def test_an_insert_whose_node_stops_is_never_silently_lost_or_repeated(node: Nod
     assert any(said == "done" for said in told.values())
     if end == "terminate":
         assert "unknown" not in told.values()
+
+
+def test_the_urls_that_a_node_prints_lead_to_it(node: NodeProcess) -> None:
+    wait_until(lambda: any("connect with: psql" in line for line in node.lines))
+    ours, theirs = [line.split()[-1] for line in node.lines if "connect with:" in line][:2]
+    with dsdb.connect(ours) as connection, psycopg.connect(theirs) as other:
+        assert connection.execute("SELECT current_user").fetchone() == other.execute("SELECT current_user").fetchone() == ("root",)

@@ -1,10 +1,13 @@
 """The shell's own commands, such as \\d.  Those that only list something are in `listings`."""
 
+import contextlib
 import difflib
 import io
+import itertools
 import os
 import shlex
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -12,8 +15,11 @@ from getpass import getpass
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from dsdb.cli.shell.listings import LISTINGS, definition_query, function_lines, kind_query, references_query, routines_query
-from dsdb.cli.shell.runner import Shell
+from dsdb.cli.shell import conditionals
+from dsdb.cli.shell.conditionals import SWITCHES
+from dsdb.cli.shell.listings import LISTINGS, definition_query, function_lines, kind_query, references_query, routines_query, view_query
+from dsdb.cli.shell.result_formats import FORMATS, FormatError
+from dsdb.cli.shell.runner import ResultChunks, Shell, fill_in
 from dsdb.cli.shell.script_text import script_lines
 from dsdb.cli.shell.statement_help import OUTLINES, outline
 from dsdb.cli.shell.statement_text import QuitShell, describe_error
@@ -33,9 +39,12 @@ Statements
   ;               ends a statement, which may take several lines.  Ctrl-C cancels the one that runs
   \\g [FILE]       run the statement before it, or the last one again; write its result to a file, or to a program after |
   \\gx             the same, with rows as lists of their columns
+  \\gset [PREFIX]  run it, and store its one row in variables that are named as the columns
+  \\gexec          run it, and then each value of its result as a statement
   \\watch [SEC]    run it again every 2 seconds until Ctrl-C
   \\e [FILE]       edit it, or a file, in $EDITOR, and run it
-  \\p              print it
+  \\p              print it; \\w FILE writes it, and \\r drops it
+  \\errverbose     all fields of the last error
   \\h [STATEMENT]  the outline of a statement
 
 Tables
@@ -49,24 +58,37 @@ Tables
   \\du             roles and their sessions
   \\dp [PATTERN]   privileges             \\ddp           default privileges
   \\l              databases              \\dT [PATTERN]  types
+  \\sv NAME        a view's definition    \\dm [PATTERN]  materialized views
+  \\dx [PATTERN]   extensions             \\dP [PATTERN]  partitioned tables
+  \\da [PATTERN]   aggregates             \\do [PATTERN]  operators
+  \\dO [PATTERN]   collations             \\dF [PATTERN]  text search configurations
+  \\dL [PATTERN]   languages              \\dX [PATTERN]  statistics objects
+  \\dRp [PATTERN]  publications           \\dRs [PATTERN] subscriptions
+  \\drds [ROLE]    defaults of settings   \\dconfig [PATTERN] settings
 
 Results
   \\x [auto]       show rows as lists of their columns, or no longer; auto: if a table is too wide
+  \\a              leave out the padding of columns, or no longer; \\f TEXT sets their separator
+  \\t [on|off]     show only rows, without names and count, or no longer
   \\short          show only the first and last rows, and the columns that fit, or no longer
   \\timing         show how long statements take, or no longer
   \\o [FILE]       write results to a file, or to a program after |, until the next \\o
-  \\pset NAME VAL  null: text for NULL; pager: on, off; format: table, csv, json, markdown, arrow, parquet
+  \\pset NAME VAL  null: text for NULL; pager: on, off; format: table, unaligned, csv, json, markdown, arrow, parquet;
+                  also expanded, fieldsep and tuples_only
 
 Files and variables
   \\copy …         COPY, as without the backslash: files are read and written here
   \\i FILE         run the statements of a file; \\ir FILE looks for it beside the file that runs
   \\set [NAME VAL] set a variable, used as :NAME, or quoted as :'NAME' or :"NAME"; \\unset NAME
-  \\echo TEXT      print a text
+  \\echo TEXT      print a text; \\qecho writes it among the results, and \\warn to standard error
+  \\prompt [TEXT] NAME  read a variable from standard input
+  \\getenv NAME VAR  set a variable from the environment; \\setenv VAR [VAL] changes the environment
+  \\if VAL         run lines only if a value is true, with \\elif VAL, \\else and \\endif; :{?NAME} is true if a variable is set
   \\cd [DIR]       change the directory
   \\! [COMMAND]    run a command of the system
 
   \\c DATABASE     go on in another database
-  \\conninfo       the connection
+  \\conninfo       the connection; \\encoding shows its encoding
   \\password [ROLE] change a password, yours or that of a role
   \\?              this help
   \\q, exit, quit  end (also Ctrl-D)
@@ -74,7 +96,21 @@ Files and variables
 At its start, the prompt runs ~/.dsdbrc ($DSDBRC).
 """
 
-_SWITCHES = dict.fromkeys(("on", "true", "yes", "1"), True) | dict.fromkeys(("off", "false", "no", "0"), False)
+_ALIASES = {
+    "dg": "du",
+    "edit": "e",
+    "help": "h",
+    "include": "i",
+    "include_relative": "ir",
+    "list": "l",
+    "out": "o",
+    "print": "p",
+    "quit": "q",
+    "reset": "r",
+    "write": "w",
+}
+_WITHOUT_VARIABLES = ("!", "copy", "restrict", "unrestrict")
+"""Commands whose arguments stay as they are typed.  So does a program after |."""
 
 
 class _Output(NamedTuple):
@@ -88,6 +124,12 @@ class _Output(NamedTuple):
         self.stream.close()
         if self.program is not None:
             self.program.wait()
+
+
+def _unquoted(text: str) -> str:
+    """Return an argument without its single quotes, in which \\t is a tab and \\n a new line."""
+    is_quoted = len(text) > 1 and text[0] == text[-1] == "'"
+    return text[1:-1].replace("''", "'").replace("\\t", "\t").replace("\\n", "\n") if is_quoted else text
 
 
 def _open_output(argument: str) -> _Output:
@@ -113,6 +155,7 @@ class MetaCommands:
         self.commands: dict[str, Callable[[str], bool]] = {
             "!": self._run_program,
             "?": self._help,
+            "a": self._toggle_aligned,
             "c": self._change_database,
             "cd": self._change_directory,
             "connect": self._change_database,
@@ -123,7 +166,13 @@ class MetaCommands:
             "df": self._list_functions,
             "e": self._edit,
             "echo": self._say,
+            "encoding": self._show_encoding,
+            "errverbose": self._show_last_error,
+            "f": self._set_separator,
             "g": self._go,
+            "getenv": self._read_environment,
+            "gexec": self._go_and_execute,
+            "gset": self._go_and_set,
             "gx": self._go_expanded,
             "h": self._outline,
             "i": self._include,
@@ -131,29 +180,46 @@ class MetaCommands:
             "o": self._redirect,
             "p": lambda _: self._say(shell.begun_statement or shell.last_statement),
             "password": self._change_password,
+            "prompt": self._ask,
             "pset": self._set_view,
             "q": self._quit,
+            "qecho": lambda text: self._say(_unquoted(text), shell.out),
+            "r": self._drop_statement,
             "restrict": self._restrict,
             "set": self._set_variable,
+            "setenv": self._set_environment,
             "sf": self._show_function,
             "short": self._toggle_short,
+            "sv": self._show_view,
+            "t": self._toggle_only_rows,
             "timing": self._toggle_timing,
             "unrestrict": self._lift_restriction,
             "unset": self._unset_variable,
+            "w": self._write_statement,
+            "warn": lambda text: self._say(_unquoted(text), shell.err),
             "watch": self._watch,
             "x": self._toggle_expanded,
         }
         """By name without the backslash."""
-        self.names = sorted([*self.commands, *LISTINGS])
+        self.names = sorted([*self.commands, *LISTINGS, *conditionals.COMMANDS])
 
     def run(self, line: str) -> bool:
         """Run a command; say whether it succeeded.  Raises QuitShell."""
         name, _, argument = line.removeprefix("\\").replace("\t", " ", 1).partition(" ")
         if name.startswith("!") and len(name) > 1:
             name, argument = "!", f"{name[1:]} {argument}"
-        name, argument = name.rstrip(";"), argument.strip().rstrip(";")
+        name, argument = self._resolve(name.rstrip(";")), argument.strip()
+        if name != "f" and argument.split() != ["fieldsep", ";"]:
+            argument = argument.rstrip(";")
         if self._key is not None and name != "unrestrict":
             return self._fail("backslash commands are restricted; only \\unrestrict is allowed")
+        if name not in _WITHOUT_VARIABLES and not argument.startswith("|"):
+            argument = fill_in(argument, self._shell.variables)
+        if name in conditionals.COMMANDS:
+            problem = self._shell.conditionals.apply(name, _unquoted(argument))
+            return problem is None or self._fail(problem)
+        if not self._shell.conditionals.is_active:
+            return True
         if name in LISTINGS:
             return self._shell.run(LISTINGS[name](argument))
         if name in self.commands:
@@ -168,14 +234,21 @@ class MetaCommands:
             self._shell.use_output(self._console)
             output.close()
 
+    def _resolve(self, name: str) -> str:
+        """Return the command for another spelling.  A listing without more details also answers to its name with a plus sign."""
+        plain = _ALIASES.get(name.removesuffix("+"), name.removesuffix("+"))
+        return plain if name in _ALIASES or (plain in LISTINGS and name not in LISTINGS) else name
+
     def _fail(self, message: str) -> bool:
         self._shell.err.write(f"ERROR: {message}\n")
         return False
 
-    def _say(self, message: str) -> bool:
-        self._console.write(message + "\n")
-        self._console.flush()
+    def _say(self, message: str, out: IO[str] | None = None) -> bool:
+        print(message, file=out or self._console, flush=True)
         return True
+
+    def _confirm(self, message: str) -> bool:
+        return self._shell.is_quiet or self._say(message)
 
     # The statement before the command, or the last one.
 
@@ -205,6 +278,49 @@ class MetaCommands:
             return self._go(argument)
         finally:
             self._shell.is_expanded = before
+
+    def _go_into(self, take_rows: Callable[[ResultChunks], None]) -> bool:
+        self._shell.take_rows = take_rows
+        try:
+            return self._go("")
+        finally:
+            self._shell.take_rows = None
+
+    def _go_and_set(self, prefix: str) -> bool:
+        def store(result: ResultChunks) -> None:
+            rows = list(itertools.islice(result.texts(), 2))
+            if len(rows) != 1:
+                raise FormatError(f"\\gset needs one row, but got {'several' if rows else 'none'}")
+            for column, text in zip(result.columns, rows[0]):
+                if not (name := prefix + column.name).isidentifier():
+                    raise FormatError(f"{name!r} cannot be a variable: name the column with AS")
+                if text is None:
+                    self._unset_variable(name)
+                else:
+                    self._shell.variables[name] = text
+
+        return self._go_into(store)
+
+    def _go_and_execute(self, argument: str) -> bool:
+        statements: list[str] = []
+        is_read = self._go_into(lambda result: statements.extend(text for row in result.texts() for text in row if text))
+        return is_read and all(map(self._shell.run, statements))
+
+    def _drop_statement(self, argument: str) -> bool:
+        self._shell.begun_statement = ""
+        return self._confirm("The unfinished statement is dropped.")
+
+    def _write_statement(self, argument: str) -> bool:
+        try:
+            with contextlib.closing(_open_output(_unquoted(argument))) as output:
+                return self._say(self._shell.begun_statement or self._shell.last_statement, output.stream)
+        except OSError as error:
+            return self._fail(f"cannot write to {argument!r}: {error.strerror or error}")
+
+    def _show_last_error(self, argument: str) -> bool:
+        if (error := self._shell.last_error) is None:
+            return self._say("No statement has failed.")
+        return self._say("\n".join(f"{name}: {text}" for name, text in error.diag._asdict().items() if text))
 
     def _watch(self, argument: str) -> bool:
         options = {word.partition("=")[0] if "=" in word else "i": word.rpartition("=")[2] for word in argument.split()}
@@ -294,6 +410,15 @@ class MetaCommands:
         except Error as error:
             return self._fail(error.message)
 
+    def _show_view(self, argument: str) -> bool:
+        found = self._found(view_query(argument)) if argument else []
+        return self._say(found[0].rstrip(";"), self._shell.out) if found else self._fail(f"{argument!r} is not a view; \\dv lists them")
+
+    def _show_encoding(self, argument: str) -> bool:
+        if not argument:
+            return self._say("UTF8")
+        return _unquoted(argument).upper() in ("UTF8", "UTF-8") or self._fail("the shell uses UTF8; --encoding names that of a script")
+
     def _change_database(self, argument: str) -> bool:
         if not argument:
             return self._say(f'The database is "{self._shell.target.database}", the user "{self._shell.target.user}".')
@@ -305,7 +430,7 @@ class MetaCommands:
         except Error as error:
             self._shell.err.write(describe_error(error, "") + "\n")
             return False
-        return self._say(f'The database is "{argument}" now.')
+        return self._confirm(f'The database is "{argument}" now.')
 
     def _describe_connection(self, argument: str) -> bool:
         target, connection = self._shell.target, self._shell.connection
@@ -386,40 +511,87 @@ class MetaCommands:
         self._shell.variables.pop(argument, None)
         return True
 
-    def _set_view(self, argument: str) -> bool:
-        from dsdb.cli.shell.result_formats import FORMATS
+    def _ask(self, argument: str) -> bool:
+        text, _, name = argument.rpartition(" ")
+        if not name.isidentifier():
+            return self._fail("expected \\prompt [TEXT] NAME")
+        print(_unquoted(text.strip()), end="", file=self._console, flush=True)
+        # A piped script is read from the same buffer.
+        self._shell.variables[name] = sys.stdin.buffer.readline().decode(errors="replace").rstrip("\r\n")
+        return True
 
+    def _read_environment(self, argument: str) -> bool:
+        if len(words := argument.split()) != 2:
+            return self._fail("expected \\getenv NAME VARIABLE")
+        if words[1] in os.environ:
+            self._shell.variables[words[0]] = os.environ[words[1]]
+        return True
+
+    def _set_environment(self, argument: str) -> bool:
+        name, _, value = argument.partition(" ")
+        if not name.isidentifier():
+            return self._fail("expected \\setenv VARIABLE [VALUE]")
+        if value:
+            os.environ[name] = _unquoted(value.strip())
+        else:
+            os.environ.pop(name, None)
+        return True
+
+    def _toggle_aligned(self, argument: str) -> bool:
+        was_aligned = self._shell.output_format == "table"
+        self._shell.output_format = "unaligned" if was_aligned else "table"
+        return self._confirm(f"Output format is {'unaligned' if was_aligned else 'aligned'}.")
+
+    def _toggle_only_rows(self, argument: str) -> bool:
+        if argument and argument.lower() not in SWITCHES:
+            return self._fail(f"expected on or off, not {argument!r}")
+        view = self._shell.view
+        view.has_only_rows = _switched(view.has_only_rows, argument)
+        return bool(argument) or self._confirm(f"Tuples only is {'on' if view.has_only_rows else 'off'}.")
+
+    def _set_separator(self, argument: str) -> bool:
+        if argument:
+            self._shell.view.separator = _unquoted(argument)
+        return self._confirm(f'Field separator is "{self._shell.view.separator}".')
+
+    def _set_view(self, argument: str) -> bool:
         view, (name, _, value) = self._shell.view, argument.partition(" ")
+        if name == "fieldsep":
+            return self._set_separator(value.strip())
         value = value.strip().strip("'")
         if name == "null":
             view.null = value
         elif name == "pager" and value in ("on", "off"):
             view.is_paged = value == "on"
-        elif name == "format" and value in FORMATS:
-            self._shell.output_format = value
+        elif name == "format" and value in (*FORMATS, "aligned"):
+            self._shell.output_format = "table" if value == "aligned" else value
+        elif name in ("tuples_only", "t"):
+            return self._toggle_only_rows(value)
         elif name in ("expanded", "x"):
             return self._toggle_expanded(value)
         else:
-            return self._fail(f"expected \\pset null TEXT, pager on or off, or format with one of {', '.join(FORMATS)}")
+            return self._fail(
+                f"expected \\pset null TEXT, pager on or off, expanded, fieldsep, tuples_only, or format: {', '.join(FORMATS)}"
+            )
         return True
 
     def _toggle_timing(self, argument: str) -> bool:
         self._shell.is_timing = _switched(self._shell.is_timing, argument)
-        return self._say(f"Timing is {'on' if self._shell.is_timing else 'off'}.")
+        return self._confirm(f"Timing is {'on' if self._shell.is_timing else 'off'}.")
 
     def _toggle_expanded(self, argument: str) -> bool:
         shell, is_auto = self._shell, argument.lower() == "auto"
-        if not is_auto and argument and argument.lower() not in _SWITCHES:
+        if not is_auto and argument and argument.lower() not in SWITCHES:
             return self._fail(f"expected on, off or auto, not {argument!r}")
         shell.is_expanded = not is_auto and _switched(shell.is_expanded or shell.view.expands_wide, argument)
         shell.view.expands_wide = is_auto
         shown = "lists if a table is too wide" if is_auto else "lists" if shell.is_expanded else "tables"
-        return self._say(f"Rows are shown as {shown}.")
+        return self._confirm(f"Rows are shown as {shown}.")
 
     def _toggle_short(self, argument: str) -> bool:
         view = self._shell.view
         view.is_short = _switched(view.is_short, argument)
-        return self._say(f"Long results are shown {'shortened' if view.is_short else 'whole'}.")
+        return self._confirm(f"Long results are shown {'shortened' if view.is_short else 'whole'}.")
 
     # Dumps of PostgreSQL, help and the end.
 
@@ -443,4 +615,4 @@ class MetaCommands:
 
 
 def _switched(is_on: bool, argument: str) -> bool:
-    return _SWITCHES.get(argument.lower(), not is_on)
+    return SWITCHES.get(argument.lower(), not is_on)

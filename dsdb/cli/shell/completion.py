@@ -3,6 +3,7 @@
 text before the cursor ─▶ the keyword that decides (`_place`) ─▶ names of that kind, asked from the cluster when first needed
 """
 
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
@@ -15,16 +16,16 @@ from dsdb.cli.shell.statement_text import StatementSplitter
 from dsdb.errors import Error
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
 from dsdb.sql.text.names import name_parts, quoted_name, quoted_text
-from dsdb.sql.text.scanner import Kind, replaced
+from dsdb.sql.text.scanner import Kind, parts_of, replaced
 
 TABLES_MAX = 20
 """Tables of one statement whose columns are looked up."""
 
 _BEGINNINGS = """
 ALTER TABLE,ANALYZE,BEGIN,CANCEL,COMMIT,COPY,CREATE DATABASE,CREATE INDEX,CREATE SCHEMA,CREATE SEQUENCE,CREATE TABLE,CREATE UNIQUE INDEX,
-CREATE VIEW,DELETE FROM,DROP DATABASE,DROP INDEX,DROP TABLE,DROP VIEW,EXPLAIN,EXPLAIN ANALYZE,INSERT INTO,RELEASE,RESET,ROLLBACK,
-SAVEPOINT,SELECT,SET,SHOW COLUMNS FROM,SHOW CREATE TABLE,SHOW DATABASES,SHOW INDEXES,SHOW JOBS,SHOW NODES,SHOW RANGES,SHOW TABLES,
-TRUNCATE TABLE,UPDATE,WITH
+CREATE VIEW,DELETE FROM,DESCRIBE,DROP DATABASE,DROP INDEX,DROP TABLE,DROP VIEW,EXPLAIN,EXPLAIN ANALYZE,INSERT INTO,RELEASE,RESET,
+ROLLBACK,SAVEPOINT,SELECT,SET,SHOW COLUMNS FROM,SHOW CREATE TABLE,SHOW DATABASES,SHOW INDEXES,SHOW JOBS,SHOW NODES,SHOW RANGES,
+SHOW TABLES,TRUNCATE TABLE,UPDATE,WITH
 """
 _WORDS = """
 AND,AS,AS OF SYSTEM TIME,ASC,BETWEEN,CASE,CAST,CHECK,COALESCE,CROSS JOIN,DEFAULT,DESC,DISTINCT,DO NOTHING,DO UPDATE SET,ELSE,END,EXISTS,
@@ -39,6 +40,7 @@ _PLACES = {
     **dict.fromkeys(("SHOW", "RESET"), "setting"),
     **dict.fromkeys(("AS", "LIMIT", "OFFSET", "VALUES"), "word"),
     "DATABASE": "database",
+    "DESCRIBE": "table",
 }
 """What follows a keyword."""
 _NAME = r'(?:"(?:[^"]|"")*"|\w+)'
@@ -46,6 +48,7 @@ _LAST_WORD = re.compile(rf"(?:(?P<qualifier>{_NAME})\.)?(?P<word>\w*)$")
 _BEGUN_NAME = re.compile(r'"[^"]*$')
 _TOKENS = re.compile(rf"{_NAME}|[^\w\s]")
 _USED_TABLES = re.compile(rf"\b(?:FROM|JOIN|INTO|UPDATE|TABLE|,)\s+((?:{_NAME}\.)?{_NAME})(?:\s+(?:AS\s+)?({_NAME}))?", re.IGNORECASE)
+_BEFORE_FILE = re.compile(r"(?:\b(?:from|join|describe|summarize)|\bcopy\b[^;]*\bto|\bread_\w+\s*\((?:\s*(?:array\s*)?\[[^]]*)?)\s*$", re.I)
 _COMMAND = re.compile(r"\s*\\(?P<name>\S*)(?:\s+(?P<argument>.*))?$", re.DOTALL)
 
 
@@ -58,6 +61,17 @@ def _is_within_quotes(text: str) -> bool:
     splitter = StatementSplitter()
     splitter.feed(text)
     return splitter.is_within_quotes
+
+
+def _quoted_files(before: str) -> Iterator[Completion]:
+    """Complete the name of a file or directory, if the text ends within a literal in a place for one."""
+    part = next((part for part in parts_of(before) if part.reopening), None)
+    if part is None or before[part.start] != "'" or not _BEFORE_FILE.search(_without_literals(before[: part.start])):
+        return
+    path = before[part.start + 1 :].replace("''", "'")
+    for found in PathCompleter(expanduser=True).get_completions(Document(path), CompleteEvent()):
+        slash = "/" if os.path.isdir(os.path.expanduser(path + found.text)) else ""
+        yield Completion(found.text.replace("'", "''") + slash, display=found.display)
 
 
 def _begins_with(name: str, begun: str) -> bool:
@@ -130,11 +144,11 @@ class SqlCompleter(Completer):
         self._names = CatalogNames(shell)
         self._files = PathCompleter(expanduser=True)
         self._arguments: Mapping[str, Callable[[], Iterable[str]]] = {
-            **dict.fromkeys(("d", "d+", "di", "dt", "dt+"), self._names.tables),
+            **dict.fromkeys(("d", "d+", "di", "dt", "dt+", "dv", "dp", "sv"), self._names.tables),
             **dict.fromkeys(("c", "connect"), self._names.databases),
             **dict.fromkeys(("set", "unset"), lambda: sorted(shell.variables)),
             "h": lambda: OUTLINES,
-            "pset": lambda: ("format", "null", "pager"),
+            "pset": lambda: ("expanded", "fieldsep", "format", "null", "pager", "tuples_only"),
         }
 
     def get_completions(self, document: Document, complete_event: CompleteEvent) -> Iterable[Completion]:
@@ -150,6 +164,7 @@ class SqlCompleter(Completer):
         splitter = StatementSplitter()
         splitter.feed(before)
         if splitter.is_within_quotes:
+            yield from _quoted_files(document.text_before_cursor)
             return
         begun = _without_literals(splitter.take_rest() + ("" if before[-1:].strip() else " "))
         last = _LAST_WORD.search(begun)
@@ -169,10 +184,10 @@ class SqlCompleter(Completer):
     def _after_backslash(self, name: str, argument: str | None, event: CompleteEvent) -> Iterator[Completion]:
         if argument is None:
             yield from (Completion(each, start_position=-len(name)) for each in self._commands if each.startswith(name))
-        elif name in ("i", "ir", "o", "g", "e", "cd"):
+        elif name in ("i", "ir", "o", "g", "gx", "w", "e", "cd", "include"):
             yield from self._files.get_completions(Document(argument), event)
-        elif name == "copy" and (quoted := re.search(r"\b(?:from|to)\s+'([^']*)$", argument, re.IGNORECASE)) is not None:
-            yield from self._files.get_completions(Document(quoted[1]), event)
+        elif name == "copy" and _is_within_quotes(argument):
+            yield from _quoted_files(f"copy {argument}")
         elif name in self._arguments or name == "copy":
             schema, dot, begun = argument.rpartition(".")
             if dot and name.startswith("d"):

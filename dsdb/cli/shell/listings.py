@@ -5,6 +5,7 @@ A pattern has `*` and `?`, and perhaps a schema: `\\dt sales.order*`.
 
 from collections.abc import Callable
 from fnmatch import fnmatchcase
+from functools import partial
 
 from dsdb.sql.text.names import quoted_text
 
@@ -69,6 +70,31 @@ SELECT d.defaclrole::regrole::text AS owner, n.nspname AS schema_name,
     array_to_string(d.defaclacl, ', ') AS rights
 FROM pg_catalog.pg_default_acl d LEFT JOIN pg_catalog.pg_namespace n ON n.oid = d.defaclnamespace ORDER BY 1, 2, 3"""
 
+_RELATIONS = """
+SELECT n.nspname AS schema_name, c.relname AS name, pg_get_userbyid(c.relowner) AS owner, {}
+FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind = '{}'"""
+_OF_SCHEMAS = "SELECT n.nspname AS schema_name, {0}name AS name{2} FROM pg_catalog.{1} o, pg_namespace n WHERE n.oid = {0}namespace"
+_OBJECTS = {
+    "da": _OF_SCHEMAS.format("pro", "pg_proc", ", pg_get_function_arguments(o.oid) AS arguments") + " AND prokind = 'a'",
+    "dm": _RELATIONS.format("c.relispopulated AS is_populated", "m"),
+    "do": _OF_SCHEMAS.format("opr", "pg_operator", ", oprleft::regtype::text AS left_type, oprright::regtype::text AS right_type"),
+    "dO": _OF_SCHEMAS.format("coll", "pg_collation", ", coalesce(colliculocale, collcollate) AS locale"),
+    "dP": _RELATIONS.format("pg_get_partkeydef(c.oid) AS partition_key", "p"),
+    "dX": _OF_SCHEMAS.format("stx", "pg_statistic_ext", ", pg_get_statisticsobjdef(o.oid) AS definition"),
+}
+"""By command: a query with the columns schema_name and name."""
+_WITHOUT_SCHEMAS = {
+    "dconfig": "SELECT name, current_setting(name) AS value FROM pg_catalog.pg_settings",
+    "dF": "SELECT cfgname AS name, cfgnamespace::regnamespace::text AS schema_name FROM pg_catalog.pg_ts_config",
+    "dL": "SELECT lanname AS name, lanpltrusted AS is_trusted FROM pg_catalog.pg_language WHERE lanispl",
+    "dRp": "SELECT pubname AS name, pg_get_userbyid(pubowner) AS owner, puballtables AS has_all_tables FROM pg_catalog.pg_publication",
+    "dRs": "SELECT subname AS name, subenabled AS is_enabled, subpublications AS publications FROM pg_catalog.pg_subscription",
+    "drds": """SELECT coalesce(r.rolname, '') AS name, d.datname AS database_name, setconfig AS settings FROM pg_catalog.pg_db_role_setting
+        LEFT JOIN pg_catalog.pg_roles r ON r.oid = setrole LEFT JOIN pg_catalog.pg_database d ON d.oid = setdatabase""",
+    "dx": "SELECT extname AS name, extversion AS version, extnamespace::regnamespace::text AS schema_name FROM pg_catalog.pg_extension",
+}
+"""By command: a query with the column name, which the whole pattern must match."""
+
 
 def _like(pattern: str) -> str:
     """Return the pattern of psql as one of LIKE, in quotes."""
@@ -83,6 +109,10 @@ def _named(sql: str, pattern: str, *, schema: str = "table_schema", name: str = 
         sql += f" AND {name} LIKE {_like(wanted)}"
     sql += f" AND {schema} LIKE {_like(wanted_schema)}" if dot else f" AND {schema} NOT IN {_HIDDEN}"
     return f"{sql} ORDER BY 1, 2"
+
+
+def _matching(sql: str, pattern: str) -> str:
+    return f"SELECT * FROM ({sql}) listed WHERE name ILIKE {_like(pattern or '*')} ORDER BY 1, 2"
 
 
 LISTINGS: dict[str, Callable[[str], str]] = {
@@ -100,6 +130,10 @@ LISTINGS: dict[str, Callable[[str], str]] = {
     "ddp": lambda _: _DEFAULT_RIGHTS,
     "du": lambda _: _ROLES,
     "l": lambda _: "SHOW DATABASES",
+    **{
+        key: partial(_named, f"SELECT * FROM ({sql}) listed WHERE true", schema="schema_name", name="name") for key, sql in _OBJECTS.items()
+    },
+    **{key: partial(_matching, sql) for key, sql in _WITHOUT_SCHEMAS.items()},
 }
 """By command: returns the statement for the argument."""
 
@@ -112,6 +146,13 @@ def routines_query(pattern: str, details: str = "") -> str:
 def definition_query(routine: str) -> str:
     """Return the query for the definition of a routine.  routine: its name as the user has typed it, perhaps with argument types."""
     return f"SELECT pg_get_functiondef({quoted_text(routine)}::{'regprocedure' if '(' in routine else 'regproc'})"
+
+
+def view_query(view: str) -> str:
+    """Return the query for the statement that defines a view; it has no row for another relation."""
+    return f"""
+SELECT 'CREATE OR REPLACE VIEW ' || relnamespace::regnamespace::text || '.' || quote_ident(relname) || E' AS\\n' || pg_get_viewdef(oid)
+FROM pg_catalog.pg_class WHERE oid = to_regclass({quoted_text(view)}) AND relkind = 'v'"""
 
 
 def kind_query(table: str) -> str:

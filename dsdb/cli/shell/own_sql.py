@@ -110,6 +110,7 @@ OWN_STATEMENTS = {
         "Make backups at regular times.",
         "operations/backups.md#schedules",
     ),
+    "DESCRIBE": Entry("DESCRIBE name", "List the columns of a table or view, as `SHOW COLUMNS` does."),
     "DROP CHANGEFEED": Entry("DROP CHANGEFEED [IF EXISTS] name", "End a feed."),
     "DROP SCHEDULE": Entry("DROP SCHEDULE [IF EXISTS] name", "Remove a schedule. Its backups stay."),
     "EXPLAIN (CODE)": Entry("EXPLAIN (CODE) query", "Show a plan with the Python source into which dsdb compiles it.", "sql/plans.md"),

@@ -77,9 +77,10 @@ def _run_settings(meta: MetaCommands) -> None:
         meta.run(f"\\i {path}")
 
 
-def run_prompt(shell: Shell, meta: MetaCommands) -> None:
+def run_prompt(shell: Shell, meta: MetaCommands, *, runs_settings: bool = True) -> None:
     """Read and run until the user ends it."""
-    _run_settings(meta)
+    if runs_settings:
+        _run_settings(meta)
     shell.is_prompting = True
     session: PromptSession[str] = PromptSession(
         history=_history(),
@@ -94,8 +95,10 @@ def run_prompt(shell: Shell, meta: MetaCommands) -> None:
     while True:
         try:
             unfinished, shell.unfinished = shell.unfinished, ""
-            text = session.prompt(f"{shell.target.database}={prompt_mark(shell.connection.transaction_status)}> ", default=unfinished)
+            sign = "=" if shell.conditionals.is_active else "@"
+            text = session.prompt(f"{shell.target.database}{sign}{prompt_mark(shell.connection.transaction_status)}> ", default=unfinished)
         except KeyboardInterrupt:
+            del shell.conditionals.blocks[-1:]
             continue
         except EOFError:
             return

@@ -30,7 +30,7 @@ from dsdb.sql.types.text_format import format_text
 if TYPE_CHECKING:
     import pyarrow as pa
 
-FORMATS = ("table", "csv", "json", "arrow", "parquet", "markdown")
+FORMATS = ("table", "csv", "json", "arrow", "parquet", "markdown", "unaligned")
 TABLE_ROWS = 1_000
 """Rows of one page of a table.  Each page has column widths of its own."""
 READABLE_CHARS = 10
@@ -74,7 +74,7 @@ class Chunks(Protocol):
 
 
 class TableView(msgspec.Struct):
-    """How tables are shown on a terminal."""
+    """How tables are shown."""
 
     null: str = ""
     """Text for NULL."""
@@ -84,6 +84,10 @@ class TableView(msgspec.Struct):
     """Whether only the first and last rows are shown, and the columns that fit."""
     expands_wide: bool = False
     """Whether rows are shown as lists if their table is wider than the terminal."""
+    has_only_rows: bool = False
+    """Whether the names of the columns and the number of rows are left out."""
+    separator: str = "|"
+    """Between the fields of the format unaligned."""
 
 
 class FormatError(Exception):
@@ -95,6 +99,7 @@ _PLAIN = TableView()
 
 def write_table(result: Chunks, out: IO[str], *, is_terminal: bool, view: TableView = _PLAIN) -> int:
     """Write aligned columns, or a query plan in colour on a terminal; return the number of rows."""
+    is_terminal = is_terminal and not view.has_only_rows
     if is_terminal and [column.name for column in result.columns] == [PLAN_COLUMN]:
         lines = [str(row[0]) for chunk in result.rows() for row in chunk]
         write_plan(lines, out)
@@ -102,7 +107,7 @@ def write_table(result: Chunks, out: IO[str], *, is_terminal: bool, view: TableV
     pages = _pages(result.rows())
     first = next(pages, [])
     if is_terminal and view.expands_wide and _is_wide(result.columns, first, view.null):
-        return _write_lists(result.columns, itertools.chain([first], pages), out, view.null)
+        return _write_lists(result.columns, itertools.chain([first], pages), out, view)
     if is_terminal and len(first) <= (SHORT_ROWS_MAX if view.is_short else FOLDED_ROWS_MAX):
         texts = [_texts(row, result.columns, null=view.null) for row in first]
         is_foldable = _is_foldable(result.columns, texts, shutil.get_terminal_size().columns)
@@ -121,15 +126,15 @@ def write_table(result: Chunks, out: IO[str], *, is_terminal: bool, view: TableV
         total = 0
         for page in itertools.chain([first], pages):
             total += len(page)
-            _write_aligned(result.columns, [_texts(row, result.columns, null=view.null) for row in page], to)
-        return _write_total(total, to)
+            _write_aligned(result.columns, [_texts(row, result.columns, null=view.null) for row in page], to, view)
+        return _write_total(total, to, view)
 
     command = pager_command() if is_terminal and view.is_paged else []
     return write_paged(command, write) if command else write(out)
 
 
-def _write_total(rows: int, out: IO[str]) -> int:
-    out.write(f"({rows} row{'' if rows == 1 else 's'})\n\n")
+def _write_total(rows: int, out: IO[str], view: TableView = _PLAIN) -> int:
+    out.write("\n" if view.has_only_rows else f"({rows} row{'' if rows == 1 else 's'})\n\n")
     return rows
 
 
@@ -150,23 +155,26 @@ def _counted(number: int, what: str) -> str:
     return f"{number} {what}{'' if number == 1 else 's'}" if number else ""
 
 
-def write_expanded(result: Chunks, out: IO[str], *, null: str = "") -> int:
+def write_expanded(result: Chunks, out: IO[str], view: TableView = _PLAIN) -> int:
     """Write each row as a list of its columns."""
-    return _write_lists(result.columns, result.rows(), out, null)
+    return _write_lists(result.columns, result.rows(), out, view)
 
 
-def _write_lists(columns: Sequence[Column], chunks: Iterable[list[tuple[Any, ...]]], out: IO[str], null: str) -> int:
+def _write_lists(columns: Sequence[Column], chunks: Iterable[list[tuple[Any, ...]]], out: IO[str], view: TableView) -> int:
     total = 0
     for chunk in chunks:
-        _write_records(columns, [_texts(row, columns, null=null) for row in chunk], out, total + 1)
+        _write_records(columns, [_texts(row, columns, null=view.null) for row in chunk], out, total + 1, view)
         total += len(chunk)
-    return _write_total(total, out)
+    return _write_total(total, out, view)
 
 
-def _write_records(columns: Sequence[Column], rows: Sequence[Sequence[str]], out: IO[str], first: int) -> None:
+def _write_records(columns: Sequence[Column], rows: Sequence[Sequence[str]], out: IO[str], first: int, view: TableView = _PLAIN) -> None:
     width = max((len(column.name) for column in columns), default=0)
     for number, row in enumerate(rows, start=first):
-        out.write(f"-[ RECORD {number} ]\n")
+        if not view.has_only_rows:
+            out.write(f"-[ RECORD {number} ]\n")
+        elif number > 1:
+            out.write("-" * width + "-+--\n")
         for column, text in zip(columns, row):
             out.write(f"{column.name:<{width}} | {text}\n")
 
@@ -196,9 +204,26 @@ def _is_foldable(columns: Sequence[Column], rows: Sequence[Sequence[str]], width
     return needed <= width
 
 
-def write_csv(result: Chunks, out: IO[str]) -> int:
-    """Write CSV with a header; NULL is an empty field."""
-    out.write(_csv_row([column.name for column in result.columns]))
+def write_unaligned(result: Chunks, out: IO[str], view: TableView, *, is_expanded: bool) -> None:
+    """Write fields between separators, without padding or quotes.  is_expanded: a line for each field, after its name."""
+    names, total = [column.name for column in result.columns], 0
+    has_header = not (view.has_only_rows or is_expanded)
+    if has_header:
+        out.write(view.separator.join(names) + "\n")
+    for total, row in enumerate(itertools.chain.from_iterable(result.rows()), 1):
+        texts = _texts(row, result.columns, null=view.null)
+        if is_expanded:
+            out.write(("\n" if total > 1 else "") + "".join(f"{name}{view.separator}{text}\n" for name, text in zip(names, texts)))
+        else:
+            out.write(view.separator.join(texts) + "\n")
+    if has_header:
+        out.write(f"({_counted(total, 'row') or '0 rows'})\n")
+
+
+def write_csv(result: Chunks, out: IO[str], *, has_header: bool = True) -> int:
+    """Write CSV; NULL is an empty field."""
+    if has_header:
+        out.write(_csv_row([column.name for column in result.columns]))
     total = 0
     for chunk in result.rows():
         total += len(chunk)
@@ -261,7 +286,7 @@ def _write_batches(writer: RowWriter, batches: "Iterator[pa.RecordBatch]") -> in
     return total
 
 
-TEXT_WRITERS = {"csv": write_csv, "json": write_json, "markdown": write_markdown}
+TEXT_WRITERS: dict[str, Callable[[Chunks, IO[str]], int]] = {"csv": write_csv, "json": write_json, "markdown": write_markdown}
 BINARY_WRITERS = {"arrow": write_arrow, "parquet": write_parquet}
 
 
@@ -314,7 +339,7 @@ def _markdown_row(cells: Sequence[str]) -> str:
     return "| " + " | ".join(escaped) + " |\n"
 
 
-def _write_aligned(columns: Sequence[Column], rows: Sequence[Sequence[str]], out: IO[str]) -> None:
+def _write_aligned(columns: Sequence[Column], rows: Sequence[Sequence[str]], out: IO[str], view: TableView = _PLAIN) -> None:
     from rich.cells import cell_len
 
     lines = [[cell.split("\n") for cell in row] for row in rows]
@@ -328,8 +353,9 @@ def _write_aligned(columns: Sequence[Column], rows: Sequence[Sequence[str]], out
         space = widths[at] - cell_len(text)
         return " " * (space // 2) + text + " " * (space - space // 2)
 
-    out.write((" " + " | ".join(centred(column.name, at) for at, column in enumerate(columns))).rstrip() + "\n")
-    out.write("-" + "-+-".join("-" * width for width in widths) + "-\n")
+    if not view.has_only_rows:
+        out.write((" " + " | ".join(centred(column.name, at) for at, column in enumerate(columns))).rstrip() + "\n")
+        out.write("-" + "-+-".join("-" * width for width in widths) + "-\n")
     for row in lines:
         for line in range(max((len(cell) for cell in row), default=1)):
             cells = [padded(cell[line] if line < len(cell) else "", at) for at, cell in enumerate(row)]

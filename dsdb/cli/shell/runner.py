@@ -15,22 +15,34 @@ from typing import IO, TYPE_CHECKING, Any, cast
 import msgspec
 
 from dsdb.cli.password_prompt import connect
-from dsdb.cli.shell.result_formats import BINARY_WRITERS, TEXT_WRITERS, FormatError, TableView, write_expanded, write_table
+from dsdb.cli.shell.conditionals import Conditionals
+from dsdb.cli.shell.result_formats import (
+    BINARY_WRITERS,
+    TEXT_WRITERS,
+    FormatError,
+    TableView,
+    write_csv,
+    write_expanded,
+    write_table,
+    write_unaligned,
+)
 from dsdb.cli.shell.script_text import ScriptLines
 from dsdb.cli.shell.statement_text import BackslashCommand, QuitShell, StatementSplitter, describe_error, is_farewell
 from dsdb.driver.connection import Connection
 from dsdb.driver.copying import is_copy, read_copy, run_copy
 from dsdb.driver.results import Inline, Streamed
+from dsdb.driver.statement_text import first_word
 from dsdb.driver.target import Target
-from dsdb.errors import Error, SessionStateLost
+from dsdb.errors import Error, ProgrammingError, SessionStateLost
 from dsdb.protocol.datums import row_datums
 from dsdb.protocol.messages import Column
 from dsdb.sql.text.scanner import MASKED_STRING, substituted, written
+from dsdb.sql.types.text_format import format_text
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-_USE = re.compile(rf"""::|:(?:[A-Za-z_]\w*|{MASKED_STRING}|"#+")""")
+_USE = re.compile(rf"""::|:(?:[A-Za-z_]\w*|\{{\?\w+\}}|{MASKED_STRING}|"#+")""")
 """In a masked text: a cast, which stays as it is, or the use of a variable."""
 
 
@@ -56,6 +68,11 @@ class ResultChunks:
         columns = [ResultColumn(column.name, column.type) for column in self.columns]
         while (batch := result.next_batch()) is not None:
             yield rows_of_batch(batch, columns)
+
+    def texts(self) -> Iterator[list[str | None]]:
+        """Its rows, with each value as text or None."""
+        for row in itertools.chain.from_iterable(self.rows()):
+            yield [None if value is None else format_text(value, column.type) for value, column in zip(row, self.columns)]
 
     def batches(self) -> Iterator["pa.RecordBatch"]:
         """Its rows as record batches."""
@@ -129,6 +146,13 @@ class Shell:
         self.lines: Iterator[str] = iter(())
         """The rest of the script that runs."""
         self.view = TableView()
+        self.is_quiet = False
+        """Whether command tags and confirmations are left out."""
+        self.conditionals = Conditionals()
+        """Those of the script that runs, or of the prompt."""
+        self.last_error: Error | None = None
+        self.take_rows: Callable[[ResultChunks], None] | None = None
+        """Gets the rows of results instead of the output, during \\gset and \\gexec.  May raise FormatError."""
         self._unreported: SessionStateLost | None = None
         """The error of a query whose failure the user does not see.  The next statement fails with it."""
 
@@ -181,6 +205,7 @@ class Shell:
         except (Error, FormatError) as error:
             self._write_notices()
             self.out.flush()
+            self.last_error = error if isinstance(error, Error) else self.last_error
             position = error.position if isinstance(error, Error) else None
             place = f"{lines.place(sql, position)}: " if isinstance(lines, ScriptLines) else ""
             self.err.write(place + (describe_error(error, sql) if isinstance(error, Error) else f"ERROR: {error}") + "\n")
@@ -192,19 +217,50 @@ class Shell:
             self.out.flush()
         return True
 
+    def run_together(self, text: str) -> bool:
+        """Run the statements of a text in one transaction, unless they begin or end one themselves, as PostgreSQL does.
+
+        Raises Error.  After a failure the caller must end the session, which rolls back.
+        """
+        splitter = StatementSplitter()
+        found = [each for each in (*splitter.feed(text + "\n"), splitter.take_rest()) if each]
+        statements = [each for each in found if isinstance(each, str)]
+        if statements != found:
+            raise ProgrammingError("-c takes either SQL or one backslash command", sqlstate="42601", hint="Use -e for both together.")
+        is_implicit = False
+        for sql in statements:
+            if first_word(sql) in ("begin", "start"):
+                is_implicit = False
+            elif len(statements) > 1 and not self.connection.in_transaction:
+                self.connection.execute("BEGIN")
+                is_implicit = True
+            if not self.run_typed(sql):
+                return False
+        if is_implicit:
+            self.connection.commit()
+        return True
+
     def run_lines(self, lines: Iterator[str], meta: Callable[[str], bool]) -> bool:
         """Run the statements of a text up to the first that fails; return whether all succeeded.  Raises QuitShell."""
-        outer, self.lines = self.lines, lines
+        outer, self.lines = (self.lines, self.conditionals), lines
+        # At the prompt, an \if stays open from one input to the next.
+        is_script = not self.is_prompting or isinstance(lines, ScriptLines)
+        if is_script:
+            self.conditionals = Conditionals()
         try:
-            return self._run_lines(lines, meta)
+            is_done = self._run_lines(lines, meta)
+            if is_done and is_script and self.conditionals.blocks:
+                self.err.write("ERROR: an \\if has no \\endif\n")
+                return False
+            return is_done
         finally:
-            self.lines = outer
+            self.lines, self.conditionals = outer
 
     def _run_lines(self, lines: Iterator[str], meta: Callable[[str], bool]) -> bool:
         splitter = StatementSplitter()
         found: str | BackslashCommand = ""
         for line in lines:
-            if splitter.is_blank and is_farewell(line):
+            if splitter.is_blank and is_farewell(line) and self.conditionals.is_active:
                 raise QuitShell
             if splitter.is_empty and isinstance(lines, ScriptLines):
                 lines.begin_statement()
@@ -212,7 +268,8 @@ class Shell:
                 if isinstance(found, str):
                     is_done = self.run_typed(found, lines)
                 else:
-                    self.begun_statement = found.statement
+                    if self.conditionals.is_active:
+                        self.begun_statement = found.statement
                     is_done = meta(found.text)
                     splitter.put_back(self.begun_statement)
                 if not is_done:
@@ -225,6 +282,8 @@ class Shell:
 
     def run_typed(self, sql: str, lines: Iterator[str] | None = None) -> bool:
         """Run a statement of the user, with the values of variables.  Commands such as \\g can repeat it."""
+        if not self.conditionals.is_active:
+            return True
         self.last_statement = sql
         return self.run(fill_in(sql, self.variables), lines)
 
@@ -249,8 +308,11 @@ class Shell:
                 data.writelines(line.encode() for line in itertools.takewhile(lambda line: line.rstrip("\r\n") != "\\.", source))
                 data.seek(0)
                 rows = run_copy(self.connection, sql, data)
-        if self.output_format == "table":
-            self.out.write(f"COPY {rows}\n")
+        self._write_tag(f"COPY {rows}")
+
+    def _write_tag(self, tag: str) -> None:
+        if tag and self.output_format in ("table", "unaligned") and not self.is_quiet:
+            self.out.write(tag + "\n")
 
     def rows(self, sql: str) -> list[tuple[Any, ...]]:
         """Run a statement that the shell needs, and return its rows.  Raises Error."""
@@ -270,16 +332,21 @@ class Shell:
     def _write(self, result: Inline | Streamed) -> None:
         chunks = ResultChunks(result)
         if not chunks.columns:
-            if self.output_format == "table" and result.tag:
-                self.out.write(result.tag + "\n")
+            self._write_tag(result.tag)
             if result.tag.split(" ")[0] in ("CREATE", "DROP", "ALTER", "TRUNCATE"):
                 self.catalog_changes += 1
+        elif self.take_rows is not None:
+            self.take_rows(chunks)
+        elif self.output_format == "unaligned":
+            write_unaligned(chunks, self.out, self.view, is_expanded=self.is_expanded)
+        elif self.output_format == "csv":
+            write_csv(chunks, self.out, has_header=not self.view.has_only_rows)
         elif self.output_format in BINARY_WRITERS:
             self._write_binary(chunks)
         elif self.output_format in TEXT_WRITERS:
             TEXT_WRITERS[self.output_format](chunks, self.out)
         elif self.is_expanded:
-            write_expanded(chunks, self.out, null=self.view.null)
+            write_expanded(chunks, self.out, self.view)
         else:
             # `StoppableOutput` has all of a terminal's attributes, which its type does not say.
             out = cast(IO[str], self._terminal) if self.is_terminal else self.out
@@ -335,11 +402,13 @@ def standard_streams() -> tuple[IO[str], IO[str]]:
 
 def fill_in(sql: str, variables: dict[str, str]) -> str:
     """Replace the variables in a statement by their values.  What looks like an unknown variable stays, as in psql."""
-    if not variables or ":" not in sql:
+    if ":" not in sql or not (variables or ":{?" in sql):
         return sql
 
     def value(found: re.Match[str]) -> str | None:
         name = written(sql, found)[1:]
+        if name.startswith("{?"):
+            return "TRUE" if name[2:-1] in variables else "FALSE"
         quote = name[0] if name[0] in "'\"" else ""
         text = variables.get(name[1:-1] if quote else name)
         return quote + text.replace(quote, quote * 2) + quote if quote and text is not None else text
