@@ -48,6 +48,7 @@ STEPS = (
     Step("large-values", "bench.large_values", 2, has_goals=True),
     Step("slow-disk", "bench.slow_disk --sides dsdb", 9, has_goals=True),
     Step("beyond-memory", "bench.beyond_memory", 8, has_goals=True),
+    Step("large-files", "bench.large_files", 1, has_goals=True),
     Step("tpch", "bench.tpch", 1),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("frames", "bench.frames", 4),

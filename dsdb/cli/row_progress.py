@@ -1,14 +1,18 @@
 """Progress of a transfer in rows: a bar on a terminal, lines elsewhere."""
 
 import contextlib
+import shutil
 import sys
 import time
 from collections.abc import Callable, Iterator
+from typing import IO
 
 import click
 
 LINE_S = 5.0
 """Time between two lines where there is no terminal."""
+REDRAW_S = 0.25
+"""Time before a status line appears, and between its changes."""
 
 
 @contextlib.contextmanager
@@ -33,3 +37,26 @@ def counted(description: str) -> Iterator[Callable[[int], None]]:
             said_at = now
 
     yield say
+
+
+@contextlib.contextmanager
+def status_line(terminal: IO[str]) -> Iterator[Callable[[str, int], None]]:
+    """Show the steps of work that is usually short, and erase them afterwards.  Call the function with the step and its rows so far."""
+    drawn_at, is_drawn = time.monotonic(), False
+
+    def draw(text: str) -> None:
+        # A line that wraps could not be erased.
+        terminal.write(f"\r{text[1 - shutil.get_terminal_size().columns :]}\x1b[K")
+        terminal.flush()
+
+    def show(step: str, rows: int) -> None:
+        nonlocal drawn_at, is_drawn
+        if time.monotonic() - drawn_at >= REDRAW_S and terminal.isatty():
+            drawn_at, is_drawn = time.monotonic(), True
+            draw(f"{step}: {rows:,} rows")
+
+    try:
+        yield show
+    finally:
+        if is_drawn:
+            draw("")

@@ -38,7 +38,7 @@ from dsdb.driver.frames.adbc import TO_SQL_HINT, AdbcConnection, FramesConnectio
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import learn_nodes, open_wire
 from dsdb.driver.io import BLOCKING, Backoff, Io, is_overload
-from dsdb.driver.named_tables import with_files
+from dsdb.driver.named_tables import MAY_NAME_FILE, push_down, with_files
 from dsdb.driver.notifications.waiting import Notifications
 from dsdb.driver.outcomes import (
     UNDONE,
@@ -97,6 +97,7 @@ class Connection(ConnectionExtensions, Notifications):
         self._sql = ""  # of the last statement, for the line of an error
         self.row_factory = target.row_factory  # of new cursors
         self.cancels = 0  # calls of `cancel`
+        self.progress: Callable[[str, int], None] | None = None  # is told the step and its rows while a query reads files
         self.was_refused = False  # a statement has failed with 53000; its pool resets this
         self._reconnects = Backoff()
         self._wire: Wire = wire or open_wire(target, io)
@@ -298,14 +299,15 @@ class Connection(ConnectionExtensions, Notifications):
 
     def run_statement(self, sql: str, parameters: Sequence[Any], given: Sequence[Given] = ()) -> Answer:
         """Send a statement with its parameters and tables, and return its answer.  Results that stream are not read yet."""
-        sql, files = with_files(sql, parameters)
         types, values, tables = dump_given(parameters) if parameters else (b"", [], [])
+        if tables or MAY_NAME_FILE.search(sql):
+            sql, tables = self._with_files(sql, parameters, tables)
         with self._lock:
             if self._streaming is not None:
                 self._check_open()
                 self._drain()
             try:
-                stream, first = self._exchange(sql, types, values, (*tables, *files, *given))
+                stream, first = self._exchange(sql, types, values, (*tables, *given))
                 assert type(first) is Rows or type(first) is Schema, first
                 answer = Answer(self, stream, first)
                 if answer.streaming is not None:
@@ -404,6 +406,20 @@ class Connection(ConnectionExtensions, Notifications):
                 self._wire.abandon()
 
     # Internal.
+
+    def _with_files(self, sql: str, parameters: Sequence[Any], tables: list[Given]) -> tuple[str, list[Given]]:
+        """Add the files of a statement to the tables among its parameters.  Reading them stops at `cancel`."""
+        cancels = self.cancels
+
+        def progress(step: str, rows: int) -> None:
+            if self.cancels != cancels:
+                raise error_of("57014", "canceling statement due to user request")
+            if self.progress is not None:
+                self.progress(step, rows)
+
+        sql, files = with_files(sql, parameters, progress)
+        push_down(sql, parameters, tables)
+        return sql, [*tables, *files]
 
     def _abandon_after(self, error: BaseException) -> None:
         """Free the wire for the next statement, if an exception has interrupted an exchange."""

@@ -4,7 +4,7 @@ Invariants:
 - Each announced table is ended by a TableEnd, also after an error, so that the connection stays usable.  If rows are missing, the TableEnd
   says so, and the node fails the statement.  After an interruption, `Wire.abandon` ends them instead.
 - The statement cannot take effect before the last TableEnd is sent.
-- Sending stops when the node answers early.
+- Sending stops when the node answers early: with an error, or with the result of a query that has reached its LIMIT.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -17,6 +17,7 @@ from dsdb.errors import error_of
 from dsdb.protocol.messages import (
     INPUT_BYTES,
     Column,
+    ErrorMessage,
     ServerMessage,
     TableBatch,
     TableCredit,
@@ -56,14 +57,17 @@ class Given:
     """A table that is sent with a statement.
 
     number: the position of the parameter, from 1.  If it is 0, the statement refers to the table by `name`.
-    progress: called with the number of rows sent so far.
+    progress: called with the number of rows sent so far.  rows_max: the statement needs only so many; the rest is not read.
     """
 
-    def __init__(self, source: Source, *, number: int = 0, name: str = "", progress: Callable[[int], None] | None = None) -> None:
+    def __init__(
+        self, source: Source, *, number: int = 0, name: str = "", progress: Callable[[int], None] | None = None, rows_max: int | None = None
+    ) -> None:
         self.source = source
         self.number = number
         self.name = name
         self.progress = progress
+        self.rows_max = rows_max
         # Whether reading has begun, and the number of rows in messages.
         self.is_begun = False
         self.rows = 0
@@ -126,10 +130,10 @@ def give(wire: Wire, stream: int, tables: Sequence[Given]) -> ServerMessage | No
 def first_answer(wire: Wire, stream: int, tables: Sequence[Given], sent: Callable[[], None]) -> ServerMessage:
     """Send the tables, and return the first message of the answer.  sent: called once the statement may take effect."""
     message = give(wire, stream, tables) if tables else None
+    for table in tables:
+        while table.source.warnings and type(message) is not ErrorMessage:
+            wire.keep_notice(table.source.warnings.pop(0), "01000", "WARNING")
     if message is None:
-        for table in tables:
-            while table.source.warnings:
-                wire.keep_notice(table.source.warnings.pop(0), "01000", "WARNING")
         sent()
         return _answer(wire)
     return message
@@ -148,7 +152,9 @@ def _end_tables(wire: Wire, stream: int, first: int, tables: int, why: str) -> N
 def _messages(wire: Wire, stream: int, place: int, table: Given) -> Iterator[bytes]:
     table.is_begun = True
     table.rows = 0
-    for piece in table.source.pieces():
+    for piece in table.source.pieces() if table.rows_max != 0 else ():
+        if table.rows_max is not None:
+            piece = piece.slice(0, min(piece.num_rows, table.rows_max - table.rows))
         table.rows += piece.num_rows
         batch = TableBatch(stream=stream, table=place, arrow=memoryview(piece.serialize()))
         data = encode_request(batch, bytes_max=wire.welcome.request_bytes_max)
@@ -157,3 +163,5 @@ def _messages(wire: Wire, stream: int, place: int, table: Given) -> Iterator[byt
                 "54000", f"row {table.source.rows_sent + 1} of {table.source.what} is too large: {piece.nbytes} bytes", hint="Leave it out."
             )
         yield data
+        if table.rows == table.rows_max:
+            return

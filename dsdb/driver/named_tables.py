@@ -1,29 +1,35 @@
 """Client-side tables that a query names in FROM: files, and variables of the calling program.
 
     FROM read_parquet('part-*.parquet')     the client reads the files, and sends them as a table with this text as its name
+    FROM 'part-*.parquet'                   the same for a name with the extension of a known format
     FROM df                                 only with an embedded node: a variable of the caller, if the database has no such table
 
 Invariants:
 - The client opens files, never a node.  A table of the database hides a variable of the same name.
-- Only the columns that the query mentions are sent, unless it has a `*`.  Parquet rows that a condition excludes are not read.
+- Only the columns that the query mentions are sent, unless it has a `*`.  Parquet rows that a condition excludes are not read, nor
+  any rows beyond a LIMIT.
+- A table that is mentioned twice is sent once, with all that either place needs.
 """
 
 import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from itertools import accumulate
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from dsdb.driver.giving import Given
+from dsdb.driver.giving import Given, Source
 from dsdb.driver.statement_text import value_of
 from dsdb.driver.tables import TableSource, is_table
-from dsdb.files.options import TEXT_FORMATS, reading_options
+from dsdb.errors import OperationalError
+from dsdb.files.options import SUFFIXES, TEXT_FORMATS, reading_options
 from dsdb.large_imports import deferrable_imports, deferrable_pattern
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
 
 with deferrable_imports():
     from dsdb.files.containers import files_in
-    from dsdb.files.locations import public_name
+    from dsdb.files.locations import Location, public_name
     from dsdb.files.predicate_pushdown import conditions_on
     from dsdb.files.row_files import reader_of
     from dsdb.files.text_rows import inferred_source
@@ -37,6 +43,12 @@ _FILE_CALL = re.compile(
     rf"\bread_(?P<format>parquet|csv|json|arrow|xlsx)\s*\(\s*(?P<name>{MASKED_STRING})(?P<options>(?:{_OPTION.pattern})*)\s*\)",
     re.IGNORECASE,
 )
+_EXTENSIONS = "|".join([suffix[1:] for suffix in (*SUFFIXES, ".zip")])
+MAY_NAME_FILE = re.compile(rf"[._](?i:(?<=read_)|(?<=\.)(?:{_EXTENSIONS})\b)")
+"""A fast test of each statement's text."""
+_FILE_NAME = deferrable_pattern(rf"\.(?:{_EXTENSIONS})(?:\.\w+)?(?:\?.*)?$", re.IGNORECASE)
+_SOURCES_BEGIN = deferrable_pattern(r"\b(?:from|using|table|describe|summarize|pivot|unpivot)\b", re.IGNORECASE)
+_STRING_SOURCE = deferrable_pattern(rf"(?:{_SOURCES_BEGIN.pattern}|\bjoin|,)[\s(]*({MASKED_STRING})", re.IGNORECASE)
 _AFTER_FROM = re.compile(rf"(?:\b(?:from|join|using)|,)\s*({MASKED_NAME})", re.IGNORECASE)
 _NAME = re.compile(MASKED_NAME)
 _BLANKS = re.compile(r"\s+")
@@ -44,15 +56,18 @@ _STAR = deferrable_pattern(r"(?:\b(?:select|distinct|all|natural)\b|[,.)])\s*\*|
 
 QUERY_CHARS_MAX = 512 * 1024
 """Longer statements are not searched for variables.  They are INSERTs of many rows, or the node refuses them."""
+SMALL_BYTES = 1 << 20
+"""A smaller frame is sent whole, which costs less than parsing its statement."""
+INFERRED_BYTES_MAX, SAMPLE_ROWS = 256 << 20, 20_000
+"""A query for the first rows of larger text files infers their types from those, and from at least so many."""
+_OPTION_ALIASES = {"delim": "delimiter", "sep": "delimiter", "nullstr": "null", "dateformat": "date_format", "decimal_separator": "decimal"}
 
 
-def with_files(sql: str, parameters: Sequence[Any] = ()) -> tuple[str, list[Given]]:
-    """Open the files that a statement reads in FROM.  Returns the statement with table names instead, and the tables.
+def with_files(sql: str, parameters: Sequence[Any] = (), progress: Callable[[str, int], None] = lambda *_: None) -> tuple[str, list[Given]]:
+    """Open the files that a statement reads in FROM.  Returns the statement with table names instead of calls, and the tables.
 
-    Raises DatabaseError.
+    progress: called with the present step and its rows so far; it may raise an error to stop.  Raises DatabaseError.
     """
-    if "read_" not in sql.lower():
-        return sql, []
     calls: dict[str, re.Match[str]] = {}
 
     def named(match: re.Match[str]) -> str:
@@ -62,28 +77,96 @@ def with_files(sql: str, parameters: Sequence[Any] = ()) -> tuple[str, list[Give
         doubled = call.replace('"', '""')
         return f'"{doubled}"'
 
-    text = substituted(_FILE_CALL, sql, named)
-    if not calls:
+    text, paths = substituted(_FILE_CALL, sql, named), _file_names(sql)
+    if not calls and not paths:
         return sql, []
-    tables = _tables_in(text)
-    names = None if any(table.renames_columns for table in tables) else names_in(sql)
+    tables = _tables_in(text, parameters)
+    wanted = {call: (value_of(written(sql, match, "name")), _options_in(sql, match)) for call, match in calls.items()}
+    # Only the parser can tell a table from the string in IS DISTINCT FROM 'a.csv'.  Without a file, the string may name a stored table.
+    wanted |= {each.name: (each.name, {}) for each in tables if each.is_unqualified_source and each.name in paths}
     given = []
-    for call, match in calls.items():
-        options = {
-            found[1].lower(): found[3] or value_of(written(sql, found, 2))
-            for found in _OPTION.finditer(match.string, *match.span("options"))
-        }
-        aliases = {"delim": "delimiter", "sep": "delimiter", "nullstr": "null", "dateformat": "date_format", "decimal_separator": "decimal"}
-        options = {aliases.get(name, name): value for name, value in options.items()}
-        path = value_of(written(sql, match, "name"))
-        files = files_in(path)
-        known = reading_options(files[0], {**options, "format": match["format"].lower()})
-        if known.format in TEXT_FORMATS:
-            given.append(Given(inferred_source(files, known, names), name=call))
-            continue
-        reader = reader_of(files, known, columns=names, conditions=conditions_on(call, tables, parameters))
-        given.append(Given(TableSource(reader, what=public_name(path)), name=call))
+    for name, (path, options) in wanted.items():
+        uses = [table for table in tables if table.name == name]
+        try:
+            source = _file_source(path, options, _columns_for(sql, uses), uses, parameters, progress)
+        except OperationalError as error:
+            if name in calls or error.sqlstate != "58P01":
+                raise
+        else:
+            given.append(Given(source, name=name, progress=partial(progress, f"Reading {public_name(path)}"), rows_max=_rows_for(uses)))
     return text, given
+
+
+def _file_names(sql: str) -> set[str]:
+    """Return the strings that look like names of files, and stand where a table might."""
+    if len(sql) > QUERY_CHARS_MAX or (begin := _SOURCES_BEGIN.search(words := masked(sql))) is None:
+        return set()
+    strings = [value_of(written(sql, found, 1)) for found in _STRING_SOURCE.finditer(words, begin.start())]
+    return set(filter(_FILE_NAME.search, strings))
+
+
+def _options_in(sql: str, call: re.Match[str]) -> dict[str, str]:
+    given = {each[1].lower(): each[3] or value_of(written(sql, each, 2)) for each in _OPTION.finditer(call.string, *call.span("options"))}
+    return {_OPTION_ALIASES.get(name, name): value for name, value in given.items()} | {"format": call["format"].lower()}
+
+
+def _file_source(
+    path: str,
+    given: dict[str, str],
+    columns: Sequence[str] | None,
+    uses: "Sequence[TableRead]",
+    parameters: Sequence[Any],
+    progress: Callable[[str, int], None],
+) -> Source:
+    files, what = files_in(path), public_name(path)
+    options = reading_options(files[0], given)
+    if options.format in TEXT_FORMATS:
+        rows = _rows_for(uses)
+        sample = max(rows, SAMPLE_ROWS) if rows is not None and uses[0].is_in_query and _are_large(files) else None
+        return inferred_source(files, options, columns, rows_min=sample, progress=partial(progress, f"Finding the types of {what}"))
+    conditions = conditions_on(uses[0].name, uses, parameters) if uses else ()
+    # A condition may leave nothing to send for a long time.
+    source: TableSource = TableSource(
+        reader_of(files, options, columns=columns, conditions=conditions, on_batch=lambda: progress(f"Reading {what}", source.rows_sent)),
+        what=what,
+    )
+    return source
+
+
+def _are_large(files: "Sequence[Location]") -> bool:
+    sizes = (file.system.get_file_info(path).size or 0 for path, file in {file.path: file for file in files}.items())
+    try:
+        return any(size > INFERRED_BYTES_MAX for size in accumulate(sizes))
+    except OSError:
+        return False  # reading them reports it
+
+
+def push_down(sql: str, parameters: Sequence[Any], given: Sequence[Given]) -> None:
+    """Reduce the large tables among a statement's parameters to the columns and rows that it needs."""
+    tables: list[TableRead] | None = None
+    for each in given:
+        source = each.source
+        if not isinstance(source, TableSource) or (source.table is not None and source.table.get_total_buffer_size() < SMALL_BYTES):
+            continue
+        # The statements of `executemany` name all columns, and should not load the parser.
+        names = names_in(sql)
+        if names is not None and {name.lower() for name, _ in source.columns} <= set(names) and {"limit", "fetch"}.isdisjoint(names):
+            continue
+        tables = _tables_in(sql, parameters) if tables is None else tables
+        uses = [table for table in tables if table.name == f"${each.number}"]
+        source.only(_columns_for(sql, uses))
+        each.rows_max = _rows_for(uses)
+
+
+def _columns_for(sql: str, uses: "Sequence[TableRead]") -> list[str] | None:
+    """Return names among which are all needed columns of a table; None if it may need others."""
+    return names_in(sql) if uses and not any(use.uses_unnamed_columns for use in uses) else None
+
+
+def _rows_for(uses: "Sequence[TableRead]") -> int | None:
+    """Return how many of a table's first rows are needed; None for all."""
+    counts = [use.rows_max for use in uses if use.rows_max is not None]
+    return max(counts, default=None) if len(counts) == len(uses) else None
 
 
 def names_in(sql: str) -> list[str] | None:
@@ -110,13 +193,12 @@ def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[
         return []
     hidden = set(known_tables())
     found = []
-    columns = None if any(table.renames_columns for table in tables) else names_in(sql)
     for name, value in wanted.items():
         if name not in hidden:
             source = TableSource(value, what=f"the variable {name}")
-            if columns is not None:
-                source.only(frozenset(columns))
-            found.append(Given(source, name=name))
+            uses = [table for table in tables if table.name == name]
+            source.only(_columns_for(sql, uses))
+            found.append(Given(source, name=name, rows_max=_rows_for(uses)))
     return found
 
 
@@ -141,7 +223,7 @@ def _value_of(variables: dict[str, Any], name: str) -> Any:
     return variables[close[0]] if len(close) == 1 else None
 
 
-def _tables_in(sql: str) -> "list[TableRead]":
+def _tables_in(sql: str, parameters: Sequence[Any] = ()) -> "list[TableRead]":
     from dsdb.sql.parse.table_reads import tables_in  # it loads the parser
 
-    return tables_in(sql)
+    return tables_in(sql, parameters)

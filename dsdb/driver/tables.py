@@ -14,7 +14,7 @@ import re
 import sys
 import uuid
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
@@ -77,6 +77,7 @@ class TableSource:
         self.rows_sent = 0
         self._truncates = truncate_nanoseconds
         self._table, self._reader = _opened(value, pa, index, keep_types)
+        self._dataset = value if _is_dataset(value) and hasattr(value, "scanner") else None
         schema = self._reader.schema if self._table is None else self._table.schema
         with translating_sql_errors():
             self.send_as(columns_of(schema, what=what))
@@ -99,12 +100,20 @@ class TableSource:
         """Whether the table can be read more than once."""
         return self._table is not None
 
-    def only(self, names: "frozenset[str]") -> None:
-        """Keep only the columns with these names, which are in lower case.  At least one column stays, because it carries the row count."""
-        kept = [name for name, _ in self.columns if name.lower() in names] or [self.columns[0][0]]
-        if self._table is None or len(kept) == len(self.columns):
+    def only(self, names: Sequence[str] | None) -> None:
+        """Keep only the columns with these names in lower case, or all for None.  At least one stays, because it carries the row count."""
+        import pyarrow as pa
+
+        kept = [name for name, _ in self.columns if names is None or name.lower() in names] or [self.columns[0][0]]
+        if len(kept) == len(self.columns):
             return
-        self._table = self._table.select(kept)
+        if self._table is not None:
+            self._table = self._table.select(kept)
+        elif self._dataset is not None:
+            self._reader = _scanned(self._dataset.scanner(columns=kept))
+        else:
+            batches = (batch.select(kept) for batch in self._reader)
+            self._reader = pa.RecordBatchReader.from_batches(_selected(self._reader.schema, kept), batches)
         self.columns = tuple(column for column in self.columns if column[0] in kept)
         self._schema = _selected(self._schema, kept)
 
@@ -129,6 +138,16 @@ class TableSource:
                     self.rows_sent += part.num_rows
         except (pa.ArrowException, OSError) as error:
             raise DataError(f"{self.what} cannot be read behind row {self.rows_sent}: {error}", sqlstate="22000") from error
+
+
+def _scanned(scanner: Any) -> "pa.RecordBatchReader":
+    """Return a reader that starts its scan only when a batch is wanted, because a scan reads far ahead."""
+    import pyarrow as pa
+
+    def batches() -> "Iterator[pa.RecordBatch]":
+        yield from scanner.to_reader()
+
+    return pa.RecordBatchReader.from_batches(scanner.projected_schema, batches())
 
 
 def _selected(schema: "pa.Schema", names: list[str]) -> "pa.Schema":
@@ -174,7 +193,7 @@ def _opened(value: Any, pa: Any, index: bool | None, keep_types: bool) -> "tuple
             raise ProgrammingError("a LazyFrame has no rows yet", hint="Call .collect() on it.")
         if _is_dataset(value):
             scanner = value.scanner() if hasattr(value, "scanner") else value
-            return None, scanner.to_reader()
+            return None, _scanned(scanner)
         if hasattr(value, "__arrow_c_stream__"):
             # A data frame can be read again, a reader cannot.  Only the former has a length.
             reader = pa.RecordBatchReader.from_stream(value)

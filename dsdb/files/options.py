@@ -19,7 +19,7 @@ T = TypeVar("T")
 FORMATS = ("csv", "parquet", "arrow", "jsonl", "text", "xlsx")
 TEXT_FORMATS = ("csv", "jsonl", "text", "xlsx")
 """Formats whose values are read as texts."""
-_SUFFIXES = {
+SUFFIXES = {
     ".csv": "csv",
     ".tsv": "csv",
     ".parquet": "parquet",
@@ -73,7 +73,7 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
 def format_of(name: str) -> str | None:
     """Return the format for a file name's extension; None if it is unknown."""
     plain, _ = compressed(public_name(name).lower())
-    return next((found for suffix, found in _SUFFIXES.items() if plain.endswith(suffix)), None)
+    return next((found for suffix, found in SUFFIXES.items() if plain.endswith(suffix)), None)
 
 
 def options_of(name: str, given: dict[str, str]) -> FileOptions:

@@ -11,7 +11,7 @@ Invariants:
 Not here: finding files (`locations`), compressions and archives (`containers`), options (`options`).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from dsdb.errors import DataError
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from dsdb.sql.parse.table_reads import Condition
 
 _NANOSECONDS_MAX = 2**63 - 1
+_BUFFER_BYTES = 64 << 10
+"""Read ahead in each column of a local Parquet file.  Without a buffer, Arrow reads the column of a whole row group."""
 
 __all__ = ["FORMATS", "FileOptions", "format_of", "options_of", "reader_of"]
 
@@ -40,12 +42,13 @@ def reader_of(
     conditions: "Sequence[Condition]" = (),
     skipped: int = 0,
     folders: Sequence[str] | None = None,
+    on_batch: Callable[[], None] = lambda: None,
 ) -> "pa.RecordBatchReader":
     """Read files as one table.  Text files get inferred types.  Raises DatabaseError.
 
     columns: names of the wanted columns, in lower case.  conditions: Parquet rows that cannot match may be left out.
     skipped: number of rows to leave out at the beginning; only without conditions.
-    folders: columns that may come from folder names, None for all.
+    folders: columns that may come from folder names, None for all.  on_batch: called for each batch of Parquet or Arrow.
     """
     import pyarrow as pa
 
@@ -55,7 +58,7 @@ def reader_of(
         source = inferred_source(files, options, columns)
         return pa.RecordBatchReader.from_batches(source.arrow_schema, source.pieces())
     folder_columns = _folder_columns(files, columns, folders)
-    batches = _batches(files, options, columns, conditions, skipped, folder_columns)
+    batches = _batches(files, options, columns, conditions, skipped, folder_columns, on_batch)
     first = next(batches)
     assert isinstance(first, pa.Schema)
     return pa.RecordBatchReader.from_batches(first, batches)
@@ -92,6 +95,7 @@ def _batches(
     conditions: "Sequence[Condition]",
     skipped: int,
     folder_columns: "pa.Schema",
+    on_batch: Callable[[], None],
 ) -> "Iterator[Any]":
     """Yield the schema, then the batches.  folder_columns: the columns from folder names."""
     import pyarrow as pa
@@ -112,6 +116,7 @@ def _batches(
                 yield schema
             _check_same(file, found, schema)
             for batch in reader:
+                on_batch()
                 part = batch.select(wanted).slice(min(skipped, batch.num_rows))
                 skipped -= batch.num_rows - part.num_rows
                 part = _with_folders(part, file, found).select(schema.names)
@@ -166,7 +171,8 @@ def _parquet(
 
     # Spark writes 96-bit timestamps.  Read them as microseconds, because many overflow as nanoseconds, the default.
     source = seekable(file)
-    parquet = pq.ParquetFile(source, coerce_int96_timestamp_unit="us")
+    buffering = {"pre_buffer": file.is_object, "buffer_size": _BUFFER_BYTES}
+    parquet = pq.ParquetFile(source, coerce_int96_timestamp_unit="us", **buffering)
     whole = parquet.schema_arrow
     wanted = _wanted(whole, columns)
     chosen = filter_of(conditions, pa.schema([whole.field(name) for name in wanted]) if columns is not None else whole)
@@ -180,21 +186,33 @@ def _parquet(
 
         fragment = dataset.ParquetFileFormat().make_fragment(source)
         groups = [group.id for group in fragment.subset(chosen).row_groups if group.id >= first]
-    rows_max = parquet_batch_rows(parquet)
-    batches = parquet.iter_batches(rows_max, row_groups=groups, columns=None if wanted == whole.names else wanted)
+    names = None if wanted == whole.names else wanted
+    rows_max = parquet_batch_rows(parquet, names)
+
+    def read(opened: Any, only: list[str] | None) -> "Iterator[pa.RecordBatch]":
+        # Arrow fetches an object in few requests, and keeps their bytes until the end of the call.
+        for some in [[group] for group in groups] if file.is_object else [groups]:
+            yield from opened.iter_batches(rows_max, row_groups=some, columns=only)
+
+    batches = read(parquet, names)
     columns_96 = [found.path for found in map(parquet.schema.column, range(len(parquet.schema))) if found.physical_type == "INT96"]
     if stamps := [name for name in wanted if name in columns_96]:
-        exact = pq.ParquetFile(seekable(file))
-        batches = _without_nanoseconds(batches, exact.iter_batches(rows_max, row_groups=groups, columns=stamps), stamps)
+        batches = _without_nanoseconds(batches, read(pq.ParquetFile(seekable(file), **buffering), stamps), stamps)
     schema = pa.schema([whole.field(name) for name in wanted]) if wanted != whole.names else whole
     rows = batches if chosen is None else (batch.filter(chosen) for batch in batches)
     return pa.RecordBatchReader.from_batches(schema, rows), before
 
 
-def parquet_batch_rows(parquet: Any) -> int:
-    """Return the rows in a batch of a Parquet file, by the size of the rows in its widest row group."""
+def parquet_batch_rows(parquet: Any, columns: Sequence[str] | None = None) -> int:
+    """Return the rows in a batch of all or some columns of a Parquet file, by the size of the rows in its widest row group."""
+    prefixes = tuple([f"{name}." for name in columns or ()])
+    leaves = [at for at in range(len(parquet.schema)) if prefixes and f"{parquet.schema.column(at).path}.".startswith(prefixes)]
+
+    def size_of(group: Any) -> int:
+        return int(sum([group.column(at).total_uncompressed_size for at in leaves]) or group.total_byte_size)
+
     groups = map(parquet.metadata.row_group, range(parquet.num_row_groups))
-    return fitting_rows(1, max([each.total_byte_size / each.num_rows for each in groups if each.num_rows], default=0), 65_536)
+    return fitting_rows(1, max([size_of(each) / each.num_rows for each in groups if each.num_rows], default=0), 65_536)
 
 
 def _without_nanoseconds(

@@ -12,7 +12,7 @@ Invariants:
 import csv
 import io
 import itertools
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdb.errors import DataError, ProgrammingError
@@ -313,16 +313,17 @@ def columns_in(
     *,
     types: dict[str, ColumnType] | None = None,
     pieces_max: int | None = None,
+    is_enough: Callable[[Piece], bool] = lambda _: False,
 ) -> FoundColumns:
     """Read text files to find the names and types of their columns.
 
     only: names of the wanted columns, in lower case.  types: receives the state of the inference.  pieces_max: number of pieces to read of
-    each file.  Raises DataError, OperationalError.
+    each file.  is_enough: is shown each piece, and may end the reading.  Raises DataError, OperationalError.
     """
     types = {} if types is None else types
     doubts: dict[str, str | None] = {}
     unnamed: dict[str, str] = {}
-    first_fault = None
+    first_fault, is_done = None, False
     for file in files:
         opened = TextFile(file, options)
         names = (*opened.names, *(name for name, _ in file.folders if name not in opened.names))
@@ -343,9 +344,13 @@ def columns_in(
                 if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
                     doubt = text_warning(array, piece, name, before)
                     doubts[name] = doubt and f"{file.name}, {doubt}"
+            if is_done := is_enough(piece):
+                break
         check_column_names(file.name, types)
         where = f"{file.name}, line {opened.header_line}"
         unnamed |= {name: f'{where}: a column has no name in the header, and is named "{name}"' for name in opened.given_names}
+        if is_done:
+            break
     if not types:
         hint = "Make the table by CREATE TABLE."
         raise first_fault or DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint=hint)
@@ -356,10 +361,29 @@ def columns_in(
     return FoundColumns([WantedColumn(name, types[name].type(), nullable=True) for name in chosen], keys, warnings)
 
 
-def inferred_source(files: Sequence[Location], options: FileOptions, only: Sequence[str] | None = None) -> TextSource:
-    """Return a source for text files without a table, with inferred types.  only: names of the wanted columns, in lower case."""
+def inferred_source(
+    files: Sequence[Location],
+    options: FileOptions,
+    only: Sequence[str] | None = None,
+    *,
+    rows_min: int | None = None,
+    progress: Callable[[int], None] = lambda _: None,
+) -> TextSource:
+    """Return a source for text files without a table, with inferred types.
+
+    only: names of the wanted columns, in lower case.  rows_min: the types need fit only so many rows.  progress: is told the rows so far.
+    """
+    rows = 0
+
+    def is_enough(piece: Piece) -> bool:
+        nonlocal rows
+        progress(rows := rows + piece.rows)
+        return rows_min is not None and rows >= rows_min
+
     types: dict[str, ColumnType] = {}
-    columns, keys, warnings = columns_in(files, options, only, types=types)
+    columns, keys, warnings = columns_in(files, options, only, types=types, is_enough=is_enough)
+    if rows_min is not None and rows >= rows_min:
+        warnings.append(f"{files[0].name}: the columns and their types are those of the first {rows} rows")
     source = TextSource(files, options, columns, keys=keys, has_others=True)
     source.warnings += warnings
     source.types = types

@@ -18,7 +18,7 @@ class SessionLimits(msgspec.Struct, frozen=True, kw_only=True):
     input_window_bytes: int = 4 << 20
     """Bytes of a statement's tables in flight or waiting to be read."""
     given_bytes_max: int = 256 << 20
-    """Total size of the tables of one statement that are not streamed, as Arrow in the gateway's memory."""
+    """Size of the tables of one statement in the gateway's memory.  The rest waits in files."""
     waiting_statements_max: int = 1_024
     """Statements that wait for their turn.  Above it the gateway stops reading, so a Cancel can no longer overtake them."""
     waiting_bytes_max: int = 4 << 20

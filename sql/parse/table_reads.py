@@ -1,16 +1,25 @@
-"""Lists the tables that a text reads, with the simple conditions on each.  The driver asks this before it sends files or data frames."""
+"""Lists the tables that a text reads, and the parts of them that it needs.  The driver asks this before it sends files or frames."""
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 
 import msgspec
+import sqlglot
 from sqlglot import exp
+from sqlglot.errors import SqlglotError
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.parser import ExplainStatement, parse_general
-from dsdb.sql.parse.trees import find_all
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, parse_general
+from dsdb.sql.parse.trees import find, find_all, walk
 from dsdb.sql.parse.writes import writes_in
 
+_EXPLAIN = re.compile(r"^\s*explain\s+(?:analyze\s+)?", re.IGNORECASE)
 _COMMUTED = {"GT": "LT", "GTE": "LTE", "LT": "GT", "LTE": "GTE", "EQ": "EQ"}
+_OF_ONE_ROW = (
+    *(exp.Star, exp.Column, exp.Identifier, exp.Alias, exp.Literal, exp.Null, exp.Boolean, exp.Parameter, exp.Paren),
+    *(exp.Cast, exp.DataType, exp.DataTypeParam, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Neg, exp.DPipe),
+)
+"""Nodes that give one value for each row.  Only the catalogue knows that of a call, which may be an aggregate or return a set."""
 
 
 class Constant(msgspec.Struct, frozen=True):
@@ -32,32 +41,102 @@ class TableRead(msgspec.Struct, frozen=True):
     """One mention of a table.
 
     is_unqualified_source: the only statement of the text reads it by a name without a schema, which is not that of a WITH query.
-    renames_columns: by position, as in FROM t AS a (x, y).  conditions: those that all of its rows in the result meet.
+    uses_unnamed_columns: as by `*`, by its whole row, or by position.  conditions: those that all of its rows in the result meet.
+    rows_max: only so many of its first rows matter.  is_in_query: the statement stores nothing.
     """
 
     name: str
     is_unqualified_source: bool
-    renames_columns: bool
+    uses_unnamed_columns: bool
     conditions: tuple[Condition, ...]
+    rows_max: int | None
+    is_in_query: bool
 
 
-def tables_in(sql: str) -> list[TableRead]:
+def tables_in(sql: str, parameters: Sequence[object] = ()) -> list[TableRead]:
     """Return the tables that a text mentions; none if it cannot be parsed, because the node will report the error."""
     try:
         statements = parse_general(sql)
     except SqlError:
-        return []
-    found = []
+        return _duckdb_tables(sql)
+    found: list[TableRead] = []
     for statement in statements:
-        tree = (statement.tree.statement if isinstance(statement.tree, ExplainStatement) else statement).row_tree
-        if tree is None:
-            continue
-        targets, with_names = {id(write.this) for write in writes_in(tree)}, {cte.alias for cte in find_all(tree, exp.CTE)}
-        for table in find_all(tree, exp.Table):
-            is_plain = isinstance(table.this, exp.Identifier) and not table.db and table.name not in with_names
-            is_source = is_plain and len(statements) == 1 and id(table) not in targets
-            found.append(TableRead(table.name, is_source, bool(table.alias_column_names), tuple(_conditions(table))))
+        own = statement.tree
+        inner = own.statement if isinstance(own, ExplainStatement) else own.query if isinstance(own, DeclareStatement) else statement
+        if (tree := inner.row_tree) is not None:
+            found += _reads(tree, parameters, is_alone=len(statements) == 1, is_whole=inner.is_query_or_write)
     return found
+
+
+def _duckdb_tables(sql: str) -> list[TableRead]:
+    """Return the tables of a text in DuckDB's dialect.  They have no conditions, which must not pass an ASOF JOIN or a sample."""
+    try:
+        # sqlglot does not parse the statement after EXPLAIN.
+        trees = [tree for tree in sqlglot.parse(_EXPLAIN.sub("", sql), read="duckdb") if tree is not None]
+    except (SqlglotError, RecursionError):
+        return []
+    for tree in trees:
+        if isinstance(tree, exp.Summarize) and tree.this.is_string:
+            tree.set("this", exp.table_(tree.this.name, quoted=True))
+    reads = [read for tree in trees for read in _reads(tree, (), is_alone=len(trees) == 1, is_whole=isinstance(tree, exp.Query))]
+    return [msgspec.structs.replace(read, conditions=()) for read in reads]
+
+
+def _reads(tree: exp.Expr, parameters: Sequence[object], *, is_alone: bool, is_whole: bool) -> Iterator[TableRead]:
+    """Yield the tables of a tree.  is_alone: the text has no other statement.  is_whole: the tree is all of its statement."""
+    targets, with_names = {id(write.this) for write in writes_in(tree)}, {cte.alias for cte in find_all(tree, exp.CTE)}
+    has_star = any(map(_takes_all_columns, walk(tree)))
+    values = {column.name.lower() for column in find_all(tree, exp.Column)}
+    is_query = is_whole and not targets and find(tree, exp.Into) is None
+    for table in find_all(tree, exp.Table):
+        is_plain = isinstance(table.this, exp.Identifier) and not table.db and table.name not in with_names
+        # A join in parentheses may have an alias of its own.
+        is_wrapped = isinstance(table.find_ancestor(exp.Select, exp.Subquery), exp.Subquery)
+        yield TableRead(
+            name=f"${table.this.name}" if isinstance(table.this, exp.Parameter) else table.name,
+            is_unqualified_source=is_plain and is_alone and id(table) not in targets,
+            uses_unnamed_columns=has_star or is_wrapped or bool(table.alias_column_names) or table.alias_or_name.lower() in values,
+            conditions=tuple(_conditions(table)),
+            rows_max=_rows_max(table, parameters),
+            is_in_query=is_query,
+        )
+
+
+def _takes_all_columns(node: exp.Expr) -> bool:
+    if isinstance(node, exp.Star):
+        return not isinstance(node.parent, exp.Count | exp.Anonymous)
+    if isinstance(node, exp.Anonymous):
+        return node.name.lower() == "columns"
+    return isinstance(node, exp.Columns | exp.PositionalColumn | exp.Pivot | exp.Summarize | exp.Describe)
+
+
+def _rows_max(table: exp.Table, parameters: Sequence[object]) -> int | None:
+    """Return LIMIT plus OFFSET of a table's SELECT, if that gives exactly one row for each of the table's."""
+    select = table.parent.parent if isinstance(table.parent, exp.From) else None
+    if not isinstance(select, exp.Select) or not _has_only(table, "this", "alias"):
+        return None
+    if not _has_only(select, "expressions", "from_", "limit", "offset", "with_", "into"):
+        return None
+    limit = count_in(select.args.get("limit"), parameters)
+    offset = count_in(select.args["offset"], parameters) if select.args.get("offset") else 0
+    if limit is None or offset is None:
+        return None
+    return limit + offset if all(isinstance(node, _OF_ONE_ROW) for output in select.expressions for node in walk(output)) else None
+
+
+def _has_only(node: exp.Expr, *parts: str) -> bool:
+    return all(name in parts for name, part in node.args.items() if part)
+
+
+def count_in(clause: exp.Expr | None, parameters: Sequence[object]) -> int | None:
+    """Return the number of rows in LIMIT, FETCH or OFFSET; None unless it is a plain integer or such a parameter."""
+    if clause is None or ((options := clause.args.get("limit_options")) and not _has_only(options, "rows")):
+        return None
+    count = clause.args.get("count") or clause.args.get("expression")
+    if isinstance(count, exp.Parameter) and count.name.isdecimal() and 0 < int(count.name) <= len(parameters):
+        value = parameters[int(count.name) - 1]
+        return value if type(value) is int and value >= 0 else None
+    return int(count.name) if isinstance(count, exp.Literal) and re.fullmatch("[0-9]{1,18}", count.name) else None
 
 
 def _conditions(table: exp.Table) -> Iterator[Condition]:

@@ -4,7 +4,7 @@
 
 Invariants:
 - A stored table hides a client's table of the same name.
-- All tables have arrived in full before the statement is planned.
+- All tables have arrived in full before the statement runs, except as `dsdb.sql.statements.early_limits` allows.
 
 Not here: the SQL types for Arrow types (`arrow_input`), the transfer of batches (`dsdb.session`).
 """

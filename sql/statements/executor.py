@@ -89,6 +89,7 @@ from dsdb.timeline import Purpose, spending
 with deferrable_imports():
     from dsdb.sql.bind.statements.nested import assignment_to
     from dsdb.sql.history.as_of import past_timestamp
+    from dsdb.sql.statements.early_limits import early_limit
     from dsdb.sql.statements.executemany import may_run_together
     from dsdb.sql.statements.explain import with_whole_time
     from dsdb.sql.statements.nested.procedure_run import ProcedureRun
@@ -408,16 +409,21 @@ class StatementExecutor:
         table = (await self._names(session)).find_table(name)
         return table is not None and table.partition_key is None and not is_virtual(table)
 
+    async def early_limit(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> int | None:
+        """Return the number of rows with which a query's result is final before its last table has arrived; None if it never is."""
+        return await run_in_thread(early_limit, session, statement, parameters, await self._catalog(session))
+
     async def _names(self, session: SessionState) -> Names:
+        return names_of(await self._catalog(session), session)
+
+    async def _catalog(self, session: SessionState) -> Catalog:
         if session.finish_log_in is not None:
             await session.finish_log_in()
         transaction, catalogs = session.transaction, self._services.catalogs
         if transaction is not None and transaction.draft is not None:
-            catalog = transaction.draft.catalog
-        else:
-            await catalogs.renew_if_old()
-            catalog = session.temporary.shown_in(await newest_catalog(catalogs))
-        return names_of(catalog, session)
+            return transaction.draft.catalog
+        await catalogs.renew_if_old()
+        return session.temporary.shown_in(await newest_catalog(catalogs))
 
     def now(self, session: SessionState | None = None) -> int:
         """Return the value that now() would have in a statement of a session; without one, the present time."""

@@ -15,6 +15,7 @@ from typing import IO, TYPE_CHECKING, Any, cast
 import msgspec
 
 from dsdb.cli.password_prompt import connect
+from dsdb.cli.row_progress import status_line
 from dsdb.cli.shell.conditionals import Conditionals
 from dsdb.cli.shell.result_formats import (
     BINARY_WRITERS,
@@ -194,7 +195,8 @@ class Shell:
                     self._copy(sql, lines or iter(()))
                     self._write_notices()
                     return True
-                answer = self.connection.run_statement(sql, ())
+                with self._showing_progress():
+                    answer = self.connection.run_statement(sql, ())
                 while (result := answer.next_result()) is not None:
                     self._write_notices()
                     self._write(result)
@@ -372,6 +374,15 @@ class Shell:
         while (notify := self.connection.next_notify(reads=False)) is not None:
             payload = f' with payload "{notify.payload}"' if notify.payload else ""
             self.err.write(f'Asynchronous notification "{notify.channel}"{payload} received from server process with PID {notify.pid}.\n')
+
+    @contextlib.contextmanager
+    def _showing_progress(self) -> Iterator[None]:
+        with status_line(self.err) as show:
+            self.connection.progress = show
+            try:
+                yield
+            finally:
+                self.connection.progress = None
 
     @contextlib.contextmanager
     def _cancelling(self) -> Iterator[None]:

@@ -49,10 +49,12 @@ from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
 from dsdb.sql.notice import Notice as SqlNotice
+from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.resources.memory_budget import FREE_BYTES
 from dsdb.sql.resources.worker_thread import are_heavy, run_in_thread
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.statements.executor import standard_text
 from dsdb.sql.table.table_rows import Row
@@ -168,7 +170,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
                 raise FeatureNotSupportedError(
                     "tables cannot be given to several statements at once", hint="Send each statement on its own."
                 )
-            self._state.inputs = await self._input_reader.inputs()
+            if (early := await self._read_inputs(self._input_reader, message, statements, parameters)) is not None:
+                await self._answer(message, early, more=False)
+                return
         left = len(statements)
         if not left:
             self.queue_rows(rows_frame(message.stream, Result(""), self._state.transaction, more=False))
@@ -235,6 +239,32 @@ class NativeConnection(ClientConnection[ClientMessage]):
         while self._inbox and isinstance(self._inbox[0], TableBatch | TableEnd):
             self._input_reader.put(self._inbox.popleft())  # type: ignore[arg-type]
         self._watch(awaits_client=True)
+
+    async def _read_inputs(
+        self, reader: "InputReader", message: Execute, statements: Sequence[ParsedStatement], parameters: Sequence[Parameter]
+    ) -> Result | None:
+        """Read a statement's tables.  Return the result of a query that has reached its LIMIT with their first rows."""
+        state, executor = self._state, self.session.executor
+        tree = statements[0].row_tree if statements else None
+        answer: Result | None = None
+
+        async def is_enough(inputs: StatementInputs) -> bool:
+            nonlocal answer
+            if tree is None or not tree.args.get("limit"):
+                return False
+            state.inputs = inputs
+            if (limit := await executor.early_limit(state, statements[0], parameters)) is not None:
+                result = await executor.run(state, statements[0], parameters, begin=message.begin)
+                if result.row_count == limit:
+                    answer = result
+                    return True
+                if result.batches is not None:
+                    await result.batches.aclose()  # type: ignore[attr-defined]
+            state.inputs, state.has_committed = NO_INPUTS, False
+            return False
+
+        state.inputs = await reader.inputs(is_enough)
+        return answer
 
     def _receive_input(self, message: TableBatch | TableEnd) -> None:
         """Keep input for its statement, running or waiting.  Drop it if the statement has ended."""

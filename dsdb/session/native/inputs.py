@@ -1,19 +1,21 @@
 """Reads the tables that a client sends with a statement, and checks them.
 
-    TableBatch ─▶ waiting messages ─▶ read, validated ─▶ whole tables, before the statement is planned
+    TableBatch ─▶ waiting messages ─▶ read, validated ─▶ whole tables in a spool, before the statement runs
         ▲                          └▶ a stream that COPY reads, batch by batch
         └── TableCredit: the client may send as many bytes again
 
 Invariants:
-- At most `input_window_bytes` of messages wait.  At most `given_bytes_max` of whole tables are kept.
+- At most `input_window_bytes` of messages wait.  At most `given_bytes_max` of whole tables are in memory, and the rest in files.
 - Clients are not trusted: every batch is fully validated and has the Arrow types of its columns.
 - Rows are read once, in the order in which they arrived.  A table ends with a TableEnd, which contains the number of rows sent, or with an
   error.
 """
 
+import tempfile
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
+from pathlib import Path
 
 import pyarrow as pa
 import trio
@@ -21,15 +23,24 @@ import trio
 from dsdb.protocol.messages import INPUT_BYTES, TableBatch, TableEnd, TableInput
 from dsdb.scheduler import turn
 from dsdb.session.limits import SessionLimits
+from dsdb.sql.duckdb.runtime.spool import Spool
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, ProtocolViolationError, QueryCanceledError
-from dsdb.sql.resources.memory_budget import Holding
+from dsdb.sql.resources.memory_budget import ACCOUNT, BufferSize
 from dsdb.sql.rows.arrow_input import checked
 from dsdb.sql.rows.client_tables import Columns, GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.session.state.client_inputs import StatementInputs, inputs_of
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
+from dsdb.storage.batch_sizes import BATCH_BYTES
 from dsdb.storage.errors import ValueRangeError
 from dsdb.timeline import Purpose, spending
+
+PREFIX_BYTES, PREFIX_GROWTH = 2 << 20, 8
+"""The first part of a table on which a query with a LIMIT is tried, and the factor to the next."""
+ARRAY_BYTES = 512
+"""Memory for each column of each batch, also if its values are in a file."""
+COLUMN_BYTES, JOINED_BYTES_MAX = 64 << 10, 32 << 20
+"""So batches are joined until each column has this much on average, or all have this much together."""
 
 
 class InputReader:
@@ -46,7 +57,7 @@ class InputReader:
         self._arrived = trio.Event()
         # Bytes that were read but not yet returned to the client as credit.  The client starts with less credit than the window.
         self._taken_bytes = limits.input_window_bytes - INPUT_BYTES
-        self._holding = Holding()
+        self._spool = Spool(ACCOUNT.get().budget.directory or Path(tempfile.gettempdir()), limits.given_bytes_max, None)
         self.columns: Columns = ()
         self.is_begun = False
 
@@ -55,10 +66,12 @@ class InputReader:
         self._waiting.append(message)
         self._arrived.set()
 
-    async def inputs(self) -> StatementInputs:
-        """Read the whole tables, and start the stream for COPY if there is one.  Raises SqlError."""
+    async def inputs(self, is_enough: Callable[[StatementInputs], Awaitable[bool]]) -> StatementInputs:
+        """Read the whole tables, and start the stream for COPY if there is one.  Raises SqlError.
+
+        is_enough: is shown growing parts of the last table while all rows are in memory, and may do without the rest.
+        """
         tables: list[GivenTable] = []
-        kept_bytes = 0
         for place, table in enumerate(self._tables):
             columns = _columns_of(table)
             if not table.number and not table.name:
@@ -68,21 +81,26 @@ class InputReader:
                 return inputs_of(tuple(tables), self)
             if any(sql_type == NUMERIC for _, sql_type in columns):
                 raise FeatureNotSupportedError("a given table has a column of numeric without precision", hint="Give it one.")
-            schema = _schema_of(columns)
-            batches: list[pa.RecordBatch] = []
-            async with aclosing(self._batches(place, columns)) as given:  # type: ignore[type-var]  # an async generator, always
-                async for batch in given:
-                    kept_bytes += batch.nbytes
-                    if kept_bytes > self._limits.given_bytes_max:
-                        raise ProgramLimitError(
-                            f"the tables given with the statement have more than {self._limits.given_bytes_max >> 20} MiB",
-                            hint="Put them into a table first (cursor.adbc_ingest, COPY), which has no such limit.",
-                        )
-                    self._holding.cover_or_fail(kept_bytes, "the tables given with the statement need")
-                    batches.append(batch)
-            whole = pa.Table.from_batches(batches, schema)
-            tables.append(GivenTable(number=table.number, name=table.name, columns=columns, table=whole))
+            tables.append(await self._table(columns, tables, is_enough))
         return inputs_of(tuple(tables), None)
+
+    async def _table(
+        self, columns: Columns, earlier: Sequence[GivenTable], is_enough: Callable[[StatementInputs], Awaitable[bool]]
+    ) -> GivenTable:
+        """Read the next table into the spool."""
+        spool, (table, *later) = self._spool, self._tables[len(earlier) :]
+        shown_from = spool.memory_bytes + PREFIX_BYTES
+        with spool.part(_schema_of(columns)) as part:
+            async with aclosing(self._batches(len(earlier), columns)) as sent, aclosing(_joined(sent, len(columns))) as batches:
+                async for batch in batches:
+                    await part.add(batch)
+                    if spool.memory_bytes >= shown_from and not (later or spool.file_bytes):
+                        shown_from = PREFIX_GROWTH * spool.memory_bytes
+                        prefix = GivenTable(number=table.number, name=table.name, columns=columns, table=part.table())
+                        if await is_enough(inputs_of((*earlier, prefix), None)):
+                            return prefix
+                        del prefix  # its rows may yet move to a file
+            return GivenTable(number=table.number, name=table.name, columns=columns, table=await part.finish())
 
     def batches(self) -> AsyncIterator[pa.RecordBatch]:
         """Return the rows of COPY.  Call it once."""
@@ -90,7 +108,7 @@ class InputReader:
         self.is_begun = True
         return self._batches(len(self._tables) - 1, self.columns)
 
-    async def _batches(self, place: int, columns: Columns) -> AsyncIterator[pa.RecordBatch]:
+    async def _batches(self, place: int, columns: Columns) -> AsyncGenerator[pa.RecordBatch, None]:
         """Yield the batches of a table.  Raises SqlError."""
         schema = _schema_of(columns)
         rows = 0
@@ -118,6 +136,25 @@ class InputReader:
         if self._taken_bytes >= self._limits.input_window_bytes // 4 and not is_at_end:
             taken, self._taken_bytes = self._taken_bytes, 0
             await self._allow(taken)
+
+
+async def _joined(batches: AsyncIterator[pa.RecordBatch], width: int) -> AsyncGenerator[pa.RecordBatch, None]:
+    """Join batches that are small for their number of columns."""
+    size = BufferSize(min(width * COLUMN_BYTES, JOINED_BYTES_MAX), times=2)
+    waiting: list[pa.RecordBatch] = []
+    while (batch := await anext(batches, None)) is not None or waiting:
+        if batch is not None:
+            waiting.append(batch)
+        if batch is None or size.add(batch.get_total_buffer_size() + width * ARRAY_BYTES):
+            if len(waiting) == 1:
+                joined = waiting[0]
+            elif size.size <= BATCH_BYTES:
+                joined = pa.concat_batches(waiting)
+            else:
+                joined = await trio.to_thread.run_sync(pa.concat_batches, waiting)
+            waiting = []
+            size.close()
+            yield joined
 
 
 def _columns_of(table: TableInput) -> Columns:

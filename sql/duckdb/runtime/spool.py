@@ -112,7 +112,7 @@ class SpoolPart:
         return self.table() if self._path is None else await trio.to_thread.run_sync(self.table)
 
     def table(self) -> pa.Table:
-        """Return all rows.  No batch can be added afterwards.  Raises DiskFullError."""
+        """Return all rows.  If they are in a file, no batch can be added afterwards.  Raises DiskFullError."""
         batches = self._batches
         if self._path is not None:
             self._end_file()

@@ -29,7 +29,6 @@ def numbers(size: int) -> pa.Table:
 
 LARGE = numbers(6 << 20)
 REFUSED: dict[str, Callable[[Connection], Any]] = {
-    "the tables given with the statement need": lambda client: client.execute(COUNT, [LARGE]),
     "writing many rows needs": lambda client: client.execute("INSERT INTO t SELECT n, 1 FROM generate_series(10000, 50000) AS g(n)"),
     "the rows to change need": lambda client: client.execute("WITH d AS (DELETE FROM t WHERE id = 0) UPDATE t SET id = -id"),
     "the written rows need": lambda client: client.execute("UPDATE t SET a = 1 RETURNING *"),
@@ -71,6 +70,7 @@ def use(node: Node) -> None:
             for setting in LOW:
                 client.execute(setting)
             # These need no more memory than there is.
+            assert client.execute(COUNT, [LARGE]).fetchone() == (len(LARGE),)
             assert len(client.execute("SELECT id, repeat('x', 400) FROM t ORDER BY a, id").fetchall()) == 4000
             client.execute("DO $$ BEGIN FOR i IN 1..20 LOOP PERFORM set_config('a.b', repeat('x', 300000 + i), false); END LOOP; END $$")
             with pytest.raises(Error, match="the settings of the session need"):
@@ -98,11 +98,10 @@ def use(node: Node) -> None:
             client.execute("DECLARE c SCROLL CURSOR FOR SELECT repeat('x', 1000000) FROM generate_series(1, 7)")
             assert memory.taken_bytes > 6 << 20
             with pytest.raises(Error, match="more than the node has left") as caught:
-                other.execute(COUNT, [LARGE])
-        assert other.execute(COUNT, [LARGE]).fetchone() == (len(LARGE),)
-        with pytest.raises(Error, match="more than 8 MiB") as caught:
-            other.execute(COUNT, [numbers(2 * QUERY_BYTES)])
-        assert caught.value.sqlstate == "54000"
+                other.execute("SELECT cardinality(?)", [[1] * 60_000])
+            assert other.execute(COUNT, [LARGE]).fetchone() == (len(LARGE),)
+        assert other.execute("SELECT cardinality(?)", [[1] * 60_000]).fetchone() == (60_000,)
+        assert other.execute(COUNT, [pa.concat_tables([LARGE] * 3)]).fetchone() == (3 * len(LARGE),)
         assert other.execute("SELECT count(*), sum(a) FROM t").fetchone() == (4000, 8000)
         assert memory.taken_bytes == 0
 
