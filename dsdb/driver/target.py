@@ -3,7 +3,7 @@
 dsdb://user:password@h1:7432,h2:7432/db?autocommit=true&load_balance=random      or load_balance=weighted&weights=3,1
 dsdb://…?sslmode=verify-full&sslrootcert=ca.crt&sslcert=client.user.crt&sslkey=client.user.key      or certs_dir=DIR
 dsdb://…?sslrootcert=ca.crt      with a password (`passwords`) instead of a certificate
-postgresql://…      postgres://…             the same as dsdb://
+postgresql://…                               the same as dsdb://
 h1:7432      user@h1/db      127.0.0.1       a URL without dsdb://, unless a directory has that name
 host=h1 port=7432 dbname=db                  a connection string of libpq, unless a directory has that name
 path/                                        an embedded database in this directory
@@ -46,7 +46,8 @@ TLS_OPTIONS = ("sslmode", "sslrootcert", "sslcert", "sslkey", "certs_dir")
 RowFactory: TypeAlias = Callable[[Any], Callable[[Sequence[Any]], Any]]
 """See `dsdb.rows`."""
 
-_SCHEMES = ("dsdb://", "postgresql://", "postgres://")
+_SCHEMES = ("dsdb://", "postgresql://")
+"""Not postgres://: released programs rely on its refusal."""
 _HOST = r"(?:\[[0-9a-fA-F:.]+\]|[\w-]+(?:\.[\w-]+)*)"
 _SURE_HOST = rf"(?:{_HOST}:\d+|[^/@?,\s]+@{_HOST}(?::\d+)?|localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-fA-F:.]+\])"
 _LIKE_URL = deferrable_pattern(rf"(?:{_HOST},)*{_SURE_HOST}(?:,{_HOST}(?::\d+)?)*(?:/[^/?]*)?(?:\?.*)?")
@@ -158,7 +159,8 @@ def _pairs_of(target: str | os.PathLike[str]) -> dict[str, str] | None:
             return read_pairs(text)
     if "://" in text or (_MISTYPED_URL.fullmatch(text) and not os.path.isdir(text)):
         shown = without_passwords(text)
-        raise InterfaceError(f"{shown!r} is not a URL of dsdb", hint="Write dsdb://user@host:7432/database, or a directory's path.")
+        hint = "Write dsdb://user@host:7432/database, or a directory's path.  A URL may also begin with postgresql://."
+        raise InterfaceError(f"{shown!r} is not a URL of dsdb", hint=hint)
     return None
 
 

@@ -39,7 +39,7 @@ def theirs(url):
 @pytest.mark.parametrize(
     ("target", "keywords", "same"),
     [
-        ("postgres://ann:a+b@a:1,[::1]:2/shop", {}, "ann:a+b@a:1,[::1]:2/shop"),
+        ("postgresql://ann:a+b@a:1,[::1]:2/shop", {}, "ann:a+b@a:1,[::1]:2/shop"),
         ("postgresql:///shop?host=a&port=1&password=a+b&target_session_attrs=read-write", {}, ":a+b@a:1/shop"),
         (None, {"host": "a,b", "port": 1, "database": "x/y", "load_balance_hosts": "random"}, "a:1,b:1/x%2Fy?load_balance=random"),
         ("dsdb://ann@a:1/shop", {"host": "b", "user": None, "autocommit": 1}, "ann@b:1/shop?autocommit=true"),
