@@ -18,7 +18,7 @@ Each SQLSTATE also has a subclass of one of these, named as in psycopg, such as 
 import functools
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple
 
 
 class Diagnostic(NamedTuple):
@@ -55,12 +55,6 @@ class Error(Exception):
     sqlstate: str | None = None
     line: str | None = None
 
-    def __new__(cls, *arguments: Any, **fields: Any) -> Self:
-        """Choose the subclass for the SQLSTATE, as OSError does for an errno."""
-        kind: Any = _class_of(fields["sqlstate"]) if fields.get("sqlstate") else cls
-        error: Self = super().__new__(kind if issubclass(kind, cls) else cls, *arguments)
-        return error
-
     def __init__(
         self,
         message: str,
@@ -71,6 +65,10 @@ class Error(Exception):
         position: int | None = None,
     ) -> None:
         super().__init__(message)
+        # The SQLSTATE chooses the subclass, as an errno does for OSError.  A __new__ would hide this signature.
+        kind: Any = _class_of(sqlstate) if sqlstate else type(self)
+        if type(self) in kind.__mro__:
+            self.__class__ = kind
         self.message = message
         self.sqlstate = sqlstate or type(self).sqlstate
         self.detail = detail
