@@ -1,0 +1,10 @@
+CREATE TABLE cities (country text, name text, year int, population int);
+INSERT INTO cities VALUES ('PT', 'Porto', 2001, 263), ('PT', 'Porto', 2011, 237), ('PT', 'Porto', 2021, 231), ('PT', 'Braga', 2011, 181), ('PT', 'Braga', 2021, 193), ('NO', 'Oslo', 2001, 508), ('NO', 'Oslo', 2011, 599), ('NO', 'Oslo', 2021, 697), ('NO', 'Tromsø', 2021, NULL);
+CREATE TABLE staff (id int PRIMARY KEY, name text, team text, boss int, salary decimal(10, 2), hired date, email text, skills text[], remote boolean);
+INSERT INTO staff VALUES (1, 'Ada King', 'core', NULL, 9100.50, '2015-03-31', 'ada@example.org', ARRAY['sql', 'c'], false), (2, 'Bo Chen', 'core', 1, 7200, '2018-12-30', 'bo.chen@example.com', ARRAY['python', 'sql', 'go'], true), (3, 'cy Diaz', 'web', 1, 6400.25, '2020-02-29', NULL, ARRAY['js'], true), (4, 'Dee Okoye', 'web', 3, 5100, '2021-07-04', 'dee42@example.org', NULL, NULL), (5, 'Émile Roux', NULL, 3, NULL, '2023-01-01', 'er@example.net', ARRAY['sql'], false), (6, 'Fay Wu', 'core', 2, 7300.75, NULL, 'fay7@example.com', ARRAY['go', 'c'], true);
+CREATE TABLE trades (id int PRIMARY KEY, symbol text, ts timestamp, shares int);
+INSERT INTO trades VALUES (1, 'AB', '2024-05-01 09:29:00', 10), (2, 'AB', '2024-05-01 09:31:30', -7), (3, 'XY', '2024-05-01 10:00:00', 25), (4, 'XY', '2024-05-02 15:45:10.5', 3), (5, 'QQ', '2024-06-09 12:00:00', 0), (6, 'AB', '2024-06-10 23:59:59', 40);
+CREATE TABLE quotes (symbol text, ts timestamp, price double precision);
+INSERT INTO quotes VALUES ('AB', '2024-05-01 09:30:00', 10.5), ('AB', '2024-05-01 09:31:00', 10.75), ('AB', '2024-05-03 09:30:00', NULL), ('AB', '2024-06-01 09:30:00', 12.125), ('XY', '2024-05-01 10:00:00', 99), ('XY', '2024-05-02 16:00:00', 101.3);
+CREATE TABLE budget (team text, q1 int, q2 int, q3 int, "Note" text, details json);
+INSERT INTO budget VALUES ('core', 10, 20, 35, '12', '{"owner":"Ada","tags":["a","b"]}'), ('web', 5, NULL, 8, 'n/a', '{"owner":"Cy","tags":[]}'), ('ops', 1, 2, 3, NULL, NULL);
