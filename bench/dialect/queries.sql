@@ -7,7 +7,7 @@ SELECT * RENAME (name AS city) FROM cities;
 SELECT s.* EXCLUDE (skills), b.q1 FROM staff s JOIN budget b USING (team);
 SELECT team, COLUMNS('q\d') FROM budget;
 SELECT max(COLUMNS(*)) FROM cities;
-SELECT COLUMNS(c -> c LIKE '%a%') FROM cities;
+SELECT COLUMNS(lambda c: c LIKE '%a%') FROM cities;
 SELECT country, year, sum(population) FROM cities GROUP BY ALL ORDER BY ALL;
 SELECT team, count(*), avg(salary) FROM staff GROUP BY ALL;
 SELECT name, year, FROM cities ORDER BY ALL DESC;
