@@ -1,0 +1,98 @@
+"""Translates and names the outputs of a query, and expands `*` and COLUMNS(…)."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+
+from sqlglot import exp
+
+from dsdb.sql.bind.duckdb_dialect.calls import condition
+from dsdb.sql.bind.duckdb_dialect.functions import called
+from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, matching, only
+from dsdb.sql.bind.duckdb_dialect.values import Value, settled, string
+from dsdb.sql.errors import UndefinedColumnError
+from dsdb.sql.parse.duckdb_parser import output_name, refusal
+from dsdb.sql.text.names import quoted_text
+
+
+def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:
+    """Translate a list of outputs, and add their aliases to the scope."""
+    found: list[Column] = []
+    for node in nodes:
+        alias, inner = (node.alias, node.this) if isinstance(node, exp.Alias | exp.PivotAlias | exp.Subquery) and node.alias else ("", node)
+        inner = node if isinstance(node, exp.Subquery) else without_parentheses(inner)
+        if _is_star(inner) and not alias:
+            found += _star(inner, scope)
+        elif (columns := expanded(inner, scope)) is not None:
+            if re.search(r"\\(?!0)", alias):
+                raise refusal("a group of a pattern in an alias")
+            found += [Column(alias.replace("\\0", each.name) or each.name, settled(each.value)) for each in columns]
+        else:
+            value = settled(scope.value(inner))
+            name = alias or (scope.find(inner.name, inner.table).name if isinstance(inner, exp.Column) else output_name(node))
+            found.append(Column(name, value))
+            scope.outputs += found[-1:] if alias else []
+    if not found:
+        raise UndefinedColumnError("the query has no columns")
+    return found
+
+
+def without_parentheses(node: exp.Expr) -> exp.Expr:
+    """Return the expression within parentheses."""
+    return without_parentheses(node.this) if isinstance(node, exp.Paren) else node
+
+
+def _is_star(node: exp.Expr) -> bool:
+    return isinstance(node.this if isinstance(node, exp.Column) else node, exp.Star)
+
+
+def _star(node: exp.Expr, scope: Scope) -> list[Column]:
+    star, table = (node.this, node.table.lower()) if isinstance(node, exp.Column) else (node, "")
+    columns = [each for each in scope.columns if (each.table.lower() == table if table else not each.is_hidden)]
+    columns = [each._replace(is_hidden=False) for each in columns]
+    if not columns:
+        raise UndefinedColumnError(f"{table and table + '.'}* matches no columns")
+    changed: dict[Column, Column | None] = {}
+    for name in star.args.get("except_") or ():
+        excluded = matching(columns, name.name, name.text("table"))
+        only(excluded[:1], name.name)
+        changed.update(dict.fromkeys(excluded))
+    for item in star.args.get("replace") or ():
+        changed[only(matching(columns, item.alias), item.alias)] = Column(item.alias, settled(scope.value(item.this)))
+    for item in star.args.get("rename") or ():
+        column = only(matching(columns, item.this.name, item.this.text("table")), item.this.name)
+        changed[column] = column._replace(name=item.alias)
+    scope.outputs += filter(None, changed.values())
+    return [kept for each in columns if (kept := changed.get(each, each)) is not None]
+
+
+def expanded(node: exp.Expr, scope: Scope) -> list[Column] | None:
+    """Translate an expression once for each column of its COLUMNS(…); None if it has none."""
+    nodes = node.walk(prune=lambda each: isinstance(each, exp.Query))
+    calls = [each for each in nodes if isinstance(each, exp.Anonymous) and each.name.lower() == "columns"]
+    if not calls:
+        return None
+    if len(calls[0].expressions) != 1 or any(each != calls[0] for each in calls):
+        raise refusal("this form of COLUMNS")
+    columns = _chosen(calls[0].expressions[0], scope)
+    if not columns:
+        raise UndefinedColumnError("COLUMNS matches no columns")
+    return [Column(each.name, replace(scope, expanded=each.value).value(node)) for each in columns]
+
+
+def _chosen(node: exp.Expr, scope: Scope) -> list[Column]:
+    if _is_star(node):
+        return _star(node, scope)
+    columns, name = _star(exp.Star(), scope), Value("name", "VARCHAR")
+    if isinstance(node, exp.Array) and all(each.is_string for each in node.expressions):
+        named = [only(matching(columns, each.name), each.name) for each in node.expressions]
+        return [each for each in columns if each in named]
+    if isinstance(node, exp.Lambda):
+        test = condition(node.this, Scope(scope.translation, columns=[Column(node.expressions[0].name, name)]))
+    elif node.is_string:
+        test = called("regexp_matches", name, string(node.name))
+    else:
+        raise refusal("this form of COLUMNS")
+    names = ", ".join([f"({quoted_text(each.name)})" for each in columns])
+    chosen = scope.translation.ask(f"SELECT name FROM (VALUES {names}) names(name) WHERE {test.sql} ORDER BY 1", wants_rows=True)
+    return [each for each in columns if (each.name,) in chosen]

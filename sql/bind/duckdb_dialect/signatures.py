@@ -1,0 +1,209 @@
+"""The functions and operators of the dialect that are a template over their arguments.
+
+A line is `names (parameters) result = template`.  The first one that takes the arguments applies.
+
+    T, T[]    the common type of these arguments, and its list       I, N    an integer, a number; otherwise like T
+    ANY       any type                                               INT     an integer, passed as dsdb's `integer`
+
+An aggregate has places for its clauses: {distinct}, {order}, and {over} for FILTER and OVER.  {known} is {over} without the rows that have
+a NULL argument.  A clause without a place is refused.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from dsdb.sql.bind.duckdb_dialect.values import INTEGERS, NUMBERS, UNTYPED, Value, cast, common_type, filled, is_implicit, kind_of, list_of, own_type, settled
+from dsdb.sql.parse.duckdb_parser import refusal
+
+_LOGARITHM = "CASE WHEN {0} = 0 THEN '-inf' WHEN {0} < 0 THEN 'nan' ELSE %s(nullif(abs({0}), 0)) END"
+_SCALARS = f"""
+ln (DOUBLE) DOUBLE = {_LOGARITHM % "ln"}
+log log10 (DOUBLE) DOUBLE = {_LOGARITHM % "log"}
+""" + r"""
++ - (DATE INT) DATE = {0} {name} {1}
++ (INT DATE) DATE = {0} + {1}
+- (DATE DATE) BIGINT = {0} - {1}
++ - (TIMESTAMP INTERVAL) TIMESTAMP = {0} {name} {1}
++ - (TIMESTAMPTZ INTERVAL) TIMESTAMPTZ = {0} {name} {1}
++ (INTERVAL TIMESTAMP) TIMESTAMP = {0} + {1}
++ (DATE TIME) TIMESTAMP = {0} + {1}
++ - (TIME INTERVAL) TIME = {0} {name} {1}
++ - (INTERVAL INTERVAL) INTERVAL = {0} {name} {1}
+- (TIMESTAMP TIMESTAMP) INTERVAL = {0} - {1}
+* (INTERVAL INT) INTERVAL = {0} * {1}
+* (INT INTERVAL) INTERVAL = {0} * {1}
+- (N) T = - {0}
+- (INTERVAL) INTERVAL = - {0}
+& | (I I) T = {0} {name} {1}
+xor (I I) T = {0} # {1}
+abs (N) T = abs({0})
+sign (N) TINYINT = CASE WHEN {0}::float8 = 'nan' THEN 0 ELSE sign({0}) END
+pow power (DOUBLE DOUBLE) DOUBLE = power({0}, {1})
+sqrt (DOUBLE) DOUBLE = CASE WHEN {0} < 0 THEN 'nan' ELSE sqrt(abs({0})) END
+log2 (DOUBLE) DOUBLE = CASE WHEN power(2, round(ln({0}) / ln(2))) = {0} THEN round(ln({0}) / ln(2)) ELSE ln({0}) / ln(2) END
+log (DOUBLE DOUBLE) DOUBLE = log({1}) / log({0})
+exp cbrt sin cos tan asin acos atan sinh cosh tanh degrees radians (DOUBLE) DOUBLE = {name}({0})
+atan2 (DOUBLE DOUBLE) DOUBLE = atan2({0}, {1})
+pi random () DOUBLE = {name}()
+gcd lcm (BIGINT BIGINT) BIGINT = {name}({0}, {1})
+isnan (DOUBLE) BOOLEAN = {0} = 'nan'
+isinf (DOUBLE) BOOLEAN = abs({0}) = 'inf'
+isfinite (DOUBLE) BOOLEAN = abs({0}) < 'inf'
+lower lcase (VARCHAR) VARCHAR = lower({0})
+upper ucase (VARCHAR) VARCHAR = upper(replace({0}, chr(223), chr(7838)))
+length len char_length character_length (VARCHAR) BIGINT = length({0})
+strlen (VARCHAR) BIGINT = octet_length({0})
+md5 (VARCHAR) VARCHAR = md5({0})
+sha256 (VARCHAR) VARCHAR = encode(sha256(convert_to({0}, 'UTF8')), 'hex')
+reverse (VARCHAR) VARCHAR = reverse({0}) || coalesce(('unsupported character: ' || substring({0} FROM '{joining}'))::int::text, '')
+trim ltrim rtrim (VARCHAR) VARCHAR = {name}({0}, {spaces})
+trim ltrim rtrim (VARCHAR VARCHAR) VARCHAR = {name}({0}, {1})
+left right repeat (VARCHAR INT) VARCHAR = {name}({0}, {1})
+lpad rpad (VARCHAR INT VARCHAR) VARCHAR = {name}({0}, {1}, {2})
+replace translate (VARCHAR VARCHAR VARCHAR) VARCHAR = {name}({0}, {1}, {2})
+strpos instr (VARCHAR VARCHAR) BIGINT = strpos({0}, {1})
+contains (VARCHAR VARCHAR) BOOLEAN = strpos({0}, {1}) > 0
+starts_with prefix (VARCHAR VARCHAR) BOOLEAN = starts_with({0}, {1})
+ends_with suffix (VARCHAR VARCHAR) BOOLEAN = right({0}, length({1})) = {1}
+ascii (VARCHAR) INTEGER = ascii({0})
+unicode ord (VARCHAR) INTEGER = CASE WHEN {0} = '' THEN -1 ELSE ascii({0}) END
+chr (INT) VARCHAR = chr({0})
+levenshtein (VARCHAR VARCHAR) BIGINT = levenshtein(convert_from(convert_to({0}, 'UTF8'), 'LATIN1'),
+    convert_from(convert_to({1}, 'UTF8'), 'LATIN1'))
+string_split str_split split string_to_array (VARCHAR VARCHAR) VARCHAR[] =
+    CASE WHEN {0} = '' OR ({1} IS NULL AND {0} IS NOT NULL) THEN ARRAY[{0}] ELSE string_to_array({0}, nullif({1}, '')) END
+substring substr (VARCHAR INT) VARCHAR = CASE WHEN {1} < 0 THEN right({0}, - {1}) ELSE substr({0}, {1}) END
+substring substr (VARCHAR INT INT) VARCHAR = substr({0}, CASE WHEN {1} < 0 THEN length({0}) + {1} + 1 ELSE {1} END, {2})
+array_extract list_extract list_element (VARCHAR INT) VARCHAR = substr({0}, CASE WHEN {1} < 0 THEN length({0}) + {1} + 1 ELSE {1} END, 1)
+array_extract list_extract list_element (T[] INT) T = {0}[CASE WHEN {1} < 0 THEN cardinality({0}) + {1} + 1 ELSE {1} END]
+array_slice list_slice (VARCHAR INT INT) VARCHAR = substr(left({0}, CASE WHEN {2} < 0 THEN greatest(length({0}) + {2} + 1, 0) ELSE {2} END),
+    CASE WHEN {1} < 0 THEN length({0}) + {1} + 1 ELSE {1} END)
+array_slice list_slice (T[] INT INT) T[] =
+    {0}[CASE WHEN {1} < 0 THEN cardinality({0}) + {1} + 1 ELSE {1} END : CASE WHEN {2} < 0 THEN cardinality({0}) + {2} + 1 ELSE {2} END]
+length len array_length (T[]) BIGINT = cardinality({0})
+contains list_contains list_has array_contains array_has (T[] T) BOOLEAN =
+    CASE WHEN {0} IS NOT NULL AND {1} IS NOT NULL THEN array_position({0}, {1}) IS NOT NULL END
+list_position list_indexof array_position (T[] T) INTEGER = array_position({0}, {1})
+list_has_any array_has_any (T[] T[]) BOOLEAN = {0} && {1}
+list_has_all array_has_all (T[] T[]) BOOLEAN = {0} @> array_remove({1}, NULL)
+list_append array_append (T[] T) T[] = array_append({0}, {1})
+list_prepend array_prepend (T T[]) T[] = array_prepend({0}, {1})
+list_concat list_cat array_concat array_cat (T[] T[]) T[] = coalesce(array_cat({0}, {1}), '{{}}')
+|| (T[] T[]) T[] = CASE WHEN {0} IS NOT NULL AND {1} IS NOT NULL THEN array_cat({0}, {1}) END
+list_sort array_sort (T[]) T[] = array_sort({0})
+list_reverse_sort array_reverse_sort (T[]) T[] = array_sort({0}, true, false)
+list_reverse array_reverse (T[]) T[] = array_reverse({0})
+unnest (T[]) T = unnest({0})
+now get_current_timestamp transaction_timestamp () TIMESTAMPTZ = now()
+today () DATE = current_date
+make_date (INT INT INT) DATE = make_date(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2})
+make_time (INT INT INT) TIME = make_time({0}, {1}, {2})
+make_timestamp (INT INT INT INT INT DOUBLE) TIMESTAMP = make_timestamp(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2}, {3}, {4}, {5})
+to_timestamp (DOUBLE) TIMESTAMPTZ = to_timestamp({0})
+last_day (TIMESTAMP) DATE = (date_trunc('month', {0}) + interval '1 month')::date - 1
+date_add (TIMESTAMP INTERVAL) TIMESTAMP = {0} + {1}
+epoch_ms (BIGINT) TIMESTAMP = timestamp '1970-01-01' + {0} / 1000 * interval '1 second' + {0} % 1000 * interval '1 millisecond'
+epoch_ms (TIMESTAMP) BIGINT = round(extract(epoch FROM {0}) * 1000)
+epoch_us (TIMESTAMP) BIGINT = extract(epoch FROM {0}) * 1000000
+uuid uuidv4 gen_random_uuid () UUID = gen_random_uuid()
+current_schema current_database version () VARCHAR = {name}()::text
+current_setting (VARCHAR) VARCHAR = current_setting({0})
+nextval currval (VARCHAR) BIGINT = {name}({0})
+has_table_privilege (VARCHAR VARCHAR) BOOLEAN = has_table_privilege({0}, {1})
+"""
+_AGGREGATES = """
+count count_star () BIGINT = count(*){over}
+count (ANY) BIGINT = count({distinct}{0}){over}
+count_if countif sum (BOOLEAN) HUGEINT = sum({0}::int){over}
+sum (I) HUGEINT = sum({distinct}{0}){over}
+sum (DECIMAL) DECIMAL = sum({distinct}{0}){over}
+sum (DOUBLE) DOUBLE = sum({distinct}{0}{order}){over}
+avg mean (DECIMAL) DOUBLE = (sum({distinct}{0}){over})::float8 / count({distinct}{0}){over}
+avg mean (DOUBLE) DOUBLE = avg({distinct}{0}){over}
+geomean geometric_mean (DOUBLE) DOUBLE = exp(avg(ln({0})){over})
+min max (T) T = {name}({distinct}{0}){over}
+min (T INT) T[] = (array_agg({0} ORDER BY {0}){known})[1:{1}]
+max (T INT) T[] = (array_agg({0} ORDER BY {0} DESC){known})[1:{1}]
+bool_and bool_or (BOOLEAN) BOOLEAN = {name}({0}){over}
+bit_and bit_or bit_xor (I) T = {name}({0}){over}
+stddev stddev_samp stddev_pop variance var_samp var_pop (DOUBLE) DOUBLE = {name}({distinct}{0}){over}
+covar_pop covar_samp regr_intercept regr_r2 regr_avgx regr_avgy (DOUBLE DOUBLE) DOUBLE = {name}({0}, {1}){over}
+corr regr_slope (DOUBLE DOUBLE) DOUBLE = coalesce({name}({0}, {1}){over}, CASE WHEN count(*){known} > 0 THEN 'nan'::float8 END)
+list array_agg (T) T[] = array_agg({distinct}{0}{order}){over}
+string_agg group_concat listagg (VARCHAR) VARCHAR = string_agg({distinct}{0}, ','{order}){over}
+string_agg group_concat listagg (VARCHAR VARCHAR) VARCHAR = string_agg({distinct}{0}, {1}{order}){known}
+first arbitrary (T) T = (array_agg({0}{order}){over})[1]
+last (T) T = (array_agg({0}{order}){over})[(count(*){over})::int]
+any_value (T) T = (array_agg({0}{order}){known})[1]
+arg_min argmin min_by (T ANY) T = (array_agg({0} ORDER BY {1}){known})[1]
+arg_max argmax max_by (T ANY) T = (array_agg({0} ORDER BY {1} DESC){known})[1]
+arg_min argmin min_by (T ANY INT) T[] = (array_agg({0} ORDER BY {1}){known})[1:{2}]
+arg_max argmax max_by (T ANY INT) T[] = (array_agg({0} ORDER BY {1} DESC){known})[1:{2}]
+mode (T) T = mode() WITHIN GROUP (ORDER BY {0}){over}
+row_number rank dense_rank () BIGINT = {name}(){over}
+percent_rank cume_dist () DOUBLE = {name}(){over}
+ntile (INT) BIGINT = ntile({0}){over}
+lag lead first_value last_value (T) T = {name}({0}){over}
+lag lead nth_value (T INT) T = {name}({0}, {1}){over}
+lag lead (T INT T) T = {name}({0}, {1}, {2}){over}
+first_value/ignore_nulls (T) T = (array_agg({0}){known})[1]
+last_value/ignore_nulls (T) T = (array_agg({0}){known})[(count(*){known})::int]
+"""
+_CONSTANTS = {
+    "spaces": "'" + "".join(map(chr, (0x20, 0xA0, 0x1680, *range(0x2000, 0x200B), 0x202F, 0x205F, 0x3000))) + "'",
+    # DuckDB reverses clusters of characters.  These may be part of one.
+    "joining": r"[^\u0001-\u000c\u000e-\u02ff\u0370-\u0482\u1e00-\u1fff\u2010-\u20cf\u4e00-\u9fff]",
+}
+_GENERIC = ("T", "I", "N")
+
+
+class Signature(NamedTuple):
+    """One overload."""
+
+    parameters: tuple[str, ...]
+    result: str
+    template: str
+
+
+def _read(table: str) -> dict[str, list[Signature]]:
+    found: dict[str, list[Signature]] = {}
+    for names, parameters, result, template in re.findall(r"(.+?) \((.*?)\) (\S+) = (.+)", table.replace("\n    ", " ")):
+        for name in names.split():
+            found.setdefault(name, []).append(Signature(tuple(parameters.split()), result, template))
+    return found
+
+
+SCALARS, AGGREGATES = _read(_SCALARS), _read(_AGGREGATES)
+
+
+def _takes(parameter: str, value: Value) -> bool:
+    if parameter == "T[]":
+        return value.kind == "LIST"
+    if parameter in ("I", "INT", "N"):
+        return value.kind in (NUMBERS if parameter == "N" else INTEGERS) or (value.type in UNTYPED and value.literal is None)
+    return parameter in ("T", "ANY") or is_implicit(value.type, parameter)
+
+
+def resolve(name: str, arguments: Sequence[Value]) -> tuple[str, str, list[Value]]:
+    """Return the template of a call, its type, and its converted arguments.  Raises FeatureNotSupportedError."""
+    for parameters, result, template in SCALARS.get(name) or AGGREGATES.get(name, ()):
+        if len(parameters) != len(arguments) or not all(map(_takes, parameters, arguments)):
+            continue
+        pairs = list(zip(parameters, arguments))
+        common = common_type([value.type[:-2] if wanted == "T[]" else value.type for wanted, value in pairs if wanted in (*_GENERIC, "T[]")])
+        types = {**dict.fromkeys(_GENERIC, common), "INT": "INTEGER"}
+        if "T[]" in (*parameters, result) or "array_agg" in template:
+            types["T[]"] = list_of(common)
+        converted = [settled(value) if wanted in ("ANY", "DECIMAL") else cast(value, types.get(wanted, wanted)) for wanted, value in pairs]
+        if result in ("TINYINT", "BIGINT"):
+            template = f"CAST({template} AS {own_type(result)})"
+        type_ = re.sub(r"\(.*,", "(38,", arguments[0].type) if result == "DECIMAL" else types.get(result, result)
+        return template.replace("{name}", name), type_, converted
+    raise refusal(f"{name.replace('/', ' with ')}({', '.join([kind_of(settled(each).type) for each in arguments])})")
+
+
+def applied(name: str, *arguments: Value) -> Value:
+    """Translate a call of a scalar function of the table.  Raises FeatureNotSupportedError."""
+    template, type_, converted = resolve(name, arguments)
+    return filled(template, type_, *converted, **_CONSTANTS)

@@ -1,0 +1,131 @@
+"""Translates a whole statement: a query or a change of rows, and the words around it, such as CREATE TABLE … AS."""
+
+import re
+from collections.abc import Mapping, Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.duckdb_dialect.expressions import translate_value
+from dsdb.sql.bind.duckdb_dialect.outputs import outputs_of
+from dsdb.sql.bind.duckdb_dialect.queries import converted, translate_query, where_clause, with_clause
+from dsdb.sql.bind.duckdb_dialect.scope import Answer, Column, Question, Scope, Source, Translation, matching, only, renamed, select
+from dsdb.sql.bind.duckdb_dialect.sources import relation, source_of, table_name
+from dsdb.sql.bind.duckdb_dialect.values import cast
+from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError, StatementTooComplexError
+from dsdb.sql.parse.duckdb_parser import parse_duckdb, refusal
+from dsdb.sql.text.dialects import REPLACED_TABLE, head_of, with_numbered_parameters
+from dsdb.sql.text.names import quoted_name
+from dsdb.sql.text.scanner import masked, unquoted, written
+
+TEXT_CHARS_MAX = 256 << 10
+
+
+class Translator:
+    """Translates one statement.  parameters: their types in the dialect."""
+
+    def __init__(self, text: str, parameters: Sequence[str]) -> None:
+        if len(text) > TEXT_CHARS_MAX:
+            raise ProgramLimitError(f"a statement in the duckdb dialect has at most {TEXT_CHARS_MAX} characters")
+        self._text, self._parameters = text, parameters
+        self._tree: exp.Expr | None = None
+
+    def translate(self, answers: Mapping[Question, Answer]) -> list[str]:
+        """Return the statements that do its work in one transaction.  Raises SqlErrors, QuestionError."""
+        text, count = with_numbered_parameters(self._text)
+        translation = Translation(self._parameters, answers, translate_query, translate_value, is_stored=False)
+        if head := head_of(text):
+            is_prepare, kind = text.lower().startswith("prepare"), (head["kind"] or "").lower()
+            translation.is_stored = is_prepare or kind == "view"
+            if is_prepare:
+                nulls = re.sub(r"(^|,)(?!\s*\d)", r"\1 NULL::", written(text, head, "types"))
+                declared = translation.ask(f"SELECT {nulls}") if head["types"] else ()
+                translation.parameters = [type_ for _, type_ in declared] + ["UNKNOWN"] * count
+            try:
+                self._tree = self._tree or parse_duckdb(text[head.end() :])
+                text = f"{text[: head.end()]} {_statement(self._tree, Scope(translation), needs_unique_names=bool(kind))}".strip()
+            except RecursionError:
+                raise StatementTooComplexError("the statement is nested too deeply") from None
+        return _replacing(text, found, translation) if (found := REPLACED_TABLE.match(masked(text))) else [text]
+
+
+def _replacing(text: str, found: re.Match[str], translation: Translation) -> list[str]:
+    """Translate CREATE OR REPLACE TABLE.  It must not drop a table that is merely further down the search path."""
+    schema, name, rest = written(text, found, "schema"), written(text, found, "name"), text[found.end() :]
+    if not schema:
+        [(current,)] = translation.ask("SELECT coalesce(current_schema()::text, 'public')", wants_rows=True)
+        schema = "pg_temp." if found["temporary"] else f"{quoted_name(current)}."
+    create, drop = f"CREATE {found['temporary'] or ''}TABLE {schema}", f"DROP TABLE IF EXISTS {schema}{name}"
+    if head_of(text) is None:
+        return [drop, f"{create}{name}{rest}"]
+    # The query may read the old table.
+    new = quoted_name(f"new#{unquoted(name)}")
+    return [f"{create}{new}{rest}", drop, f"ALTER TABLE {schema}{new} RENAME TO {name}"]
+
+
+def _statement(node: exp.Expr, scope: Scope, *, needs_unique_names: bool) -> str:
+    if isinstance(node, exp.Insert | exp.Update | exp.Delete):
+        return with_clause(node, scope) + _write(node, scope)
+    query = scope.query(node)
+    if needs_unique_names and renamed(query.names) != list(query.names):
+        source = scope.source(query)
+        query = select(source.columns, f"FROM {source.sql}")
+    return query.sql
+
+
+def _write(node: exp.Expr, outer: Scope) -> str:
+    table = node.this.this if isinstance(node.this, exp.Schema) else node.this
+    if not isinstance(table, exp.Table) or table.alias_column_names:
+        raise refusal("this target of a write")
+    stored = relation(table_name(table), outer)
+    target = outer.aliased(stored, table.alias or table.name, ())
+    others = [source_of(each, outer) for each in ([node.args["from_"].this] if node.args.get("from_") else node.args.get("using") or ())]
+    scope, tables = outer.inner([column for each in (target, *others) for column in each.columns]), ", ".join([each.sql for each in others])
+    if isinstance(node, exp.Insert):
+        sql = f"INSERT INTO {target.sql} {_inserted(node, target, outer)}"
+        if conflict := node.args.get("conflict"):
+            excluded = [each._replace(is_hidden=True) for each in outer.aliased(stored, "excluded", ()).columns]
+            sql += _on_conflict(conflict, target, outer.inner([*target.columns, *excluded]))
+    elif isinstance(node, exp.Update):
+        sql = f"UPDATE {target.sql} SET {_assignments(node, target, scope)}{tables and ' FROM '}{tables}{where_clause(node, scope)}"
+    else:
+        sql = f"DELETE FROM {target.sql}{tables and ' USING '}{tables}{where_clause(node, scope)}"
+    returning = node.args.get("returning")
+    return sql + (select(outputs_of(returning.expressions, outer.inner(target.columns)), "", " RETURNING").sql if returning else "")
+
+
+def _column(target: Source, name: str) -> Column:
+    return only(matching(target.columns, name), name)
+
+
+def _assigned(node: exp.Expr, column: Column, scope: Scope) -> str:
+    is_word = isinstance(node, exp.Var) or (isinstance(node, exp.Column) and not node.table and not node.this.args.get("quoted"))
+    return "DEFAULT" if is_word and node.name.upper() == "DEFAULT" else cast(scope.value(node), column.value.type).sql
+
+
+def _assignments(node: exp.Expr, target: Source, scope: Scope) -> str:
+    if not all(isinstance(each, exp.EQ) and isinstance(each.this, exp.Column) for each in node.expressions):
+        raise refusal("this form of SET")
+    pairs = [(_column(target, each.this.name), each.expression) for each in node.expressions]
+    return ", ".join([f"{quoted_name(column.name)} = {_assigned(value, column, scope)}" for column, value in pairs])
+
+
+def _inserted(node: exp.Insert, target: Source, scope: Scope) -> str:
+    columns, rows = [_column(target, each.name) for each in node.this.expressions] or target.columns, node.expression
+    if rows is None:
+        raise refusal("INSERT without rows")
+    if isinstance(rows, exp.Values) and not node.args.get("by_name") and not any(map(rows.args.get, ("with_", "order", "limit", "offset"))):
+        if any(len(row.expressions) != len(columns) for row in rows.expressions):
+            raise SqlSyntaxError(f"each row of this INSERT needs {len(columns)} values")
+        cells = [[_assigned(cell, column, scope) for cell, column in zip(row.expressions, columns)] for row in rows.expressions]
+        sql = "VALUES " + ", ".join([f"({', '.join(row)})" for row in cells])
+    else:
+        query = scope.query(rows)
+        columns = [_column(target, name) for name in query.names] if node.args.get("by_name") else columns
+        sql = converted(query, [each.value.type for each in columns], scope).sql
+    return f"({', '.join([quoted_name(each.name) for each in columns])}) {sql}"
+
+
+def _on_conflict(node: exp.Expr, target: Source, scope: Scope) -> str:
+    keys = ", ".join([quoted_name(_column(target, each.this.name).name) for each in node.args.get("conflict_keys") or ()])
+    action = f"UPDATE SET {_assignments(node, target, scope)}" if node.expressions else "NOTHING"
+    return f" ON CONFLICT {keys and f'({keys})'} DO {action}{where_clause(node, scope)}"

@@ -1,0 +1,70 @@
+"""Tells from their words which statements the setting `dialect` applies to, and which look like DuckDB's."""
+
+import re
+from itertools import count
+
+from dsdb.sql.errors import SqlError, SqlSyntaxError
+from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, Kind, masked, parts_of, substituted
+
+HINTED_CHARS_MAX = 16_384
+
+_QUERY = r"(?:\(\s*+)*(?:select|from|with|values|(?:un)?pivot|pivot_wider|pivot_longer|summarize|describe|desc|insert|update|delete|merge)\b"
+_HEAD = re.compile(
+    rf"""\s*(?:explain\b[\w\s,()]{{0,200}}?)?(?:
+        declare\b.{{0,200}}?\bfor\b
+        | prepare\s+(?:{MASKED_NAME})\s*(?:\((?P<types>.{{0,2000}}?)\)\s*)?\bas\b
+        | create\s+(?:(?:or|replace|global|local|temp|temporary|unlogged|materialized|recursive)\s+)*(?P<kind>table|view)\b.*?\bas\b
+    )?\s*+(?={_QUERY})""",
+    re.IGNORECASE | re.VERBOSE | re.DOTALL,
+)
+REPLACED_TABLE = re.compile(
+    rf"create\s+or\s+replace\s+(?P<temporary>temp(?:orary)?\s+)?table\s+(?P<schema>(?:(?:{MASKED_NAME})\s*\.\s*)*)(?P<name>{MASKED_NAME})",
+    re.IGNORECASE,
+)
+_CATALOG = re.compile(r"\b(?:(?:pg_catalog|information_schema)\.|(?:from|join)\s+(?:system\.|pg_(?!temp))|pg_\w+\()", re.IGNORECASE)
+_VALUES = re.compile(r'insert\s+into\s[\w\s.,"#()]+?\bvalues\s*\(', re.IGNORECASE)
+_CONSTANTS = re.compile(rf"{MASKED_STRING}|[\s\d(),.?$]+|(?<=[(,\s])-(?=\d)|\b(?:null|true|false|default)\b", re.IGNORECASE)
+_OF_DUCKDB = re.compile(
+    r"""(?:^|\bas|;)\s*(?:from|summarize|describe)\b | \b(?:qualify|(?:un)?pivot|asof|lambda)\b | \*\s*(?:exclude|replace|rename)\b
+    | \b(?:(?:group|order)\s+by\s+all|(?:semi|anti)\s+join|(?:union|all)\s+by\s+name|or\s+replace\s+table|using\s+sample|ignore\s+nulls)\b
+    | // | \*\* | \binterval\s+\d | ,\s*from\b | \bcount\(\)
+    | \b(?:median|quantile\w*|arg_?m(?:ax|in)|m(?:ax|in)_by|count_if|list|list_\w+|columns|try_cast|str[fp]time|date_?diff|time_bucket
+        |str(?:ing)?_split|regexp_extract|range|ifnull|len|year|month|dayname|monthname|epoch|epoch_ms|contains)\(""",
+    re.IGNORECASE | re.VERBOSE,
+)
+
+
+def head_of(statement: str) -> re.Match[str] | None:
+    """Match the words before the query or the change of rows in a statement, such as EXPLAIN; None if it has neither."""
+    return _HEAD.match(masked(statement))
+
+
+def follows_dialect(statement: str) -> bool:
+    """Tell whether the setting applies to a statement.
+
+    Drivers and tools query the catalogue in PostgreSQL's dialect, whatever their user has set.  An INSERT of constants needs no translation.
+    """
+    words = masked(statement)
+    if REPLACED_TABLE.match(words):
+        return True
+    if not _HEAD.match(words) or _CATALOG.search(words):
+        return False
+    if (values := _VALUES.match(words)) and not _CONSTANTS.sub("", words[values.end() :]):
+        return False
+    comments = (statement[part.start : part.end] for part in parts_of(statement) if part.kind is not Kind.STRING)
+    return "/* dialect: postgresql */" not in comments
+
+
+def with_numbered_parameters(statement: str) -> tuple[str, int]:
+    """Replace each `?` by `$n`.  Also return the highest number.  Raises SqlSyntaxError."""
+    words, numbers = masked(statement), count(1)
+    highest = max(map(int, re.findall(r"(?<![\w$])\$(\d{1,5})", words)), default=0)
+    if highest and "?" in words:
+        raise SqlSyntaxError("a statement cannot mix the parameters ? and $n")
+    return substituted(re.compile(r"\?"), statement, lambda _: f" ${next(numbers)} "), highest or words.count("?")
+
+
+def add_dialect_hint(error: SqlError, text: str) -> None:
+    """Name the setting in the error of a text that looks like DuckDB's."""
+    if _OF_DUCKDB.search(masked(text[:HINTED_CHARS_MAX])):
+        error.hint = "If this is DuckDB's SQL, run SET dialect = 'duckdb' first." + (f" Otherwise: {error.hint}" if error.hint else "")
