@@ -20,6 +20,7 @@ from itertools import islice
 import msgspec
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.errors import ProtocolError
 from dsdb.scheduler import FREE_SLICES, Work, begin_work
 from dsdb.session.admission import SLOTS_LAGGING, Admission, Usage
@@ -54,6 +55,11 @@ from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.trace_comments import TRACE_KEY, TracedText, split_trace
 from dsdb.timeline import NO_MARKS, NO_TIMELINE, TIMELINE, Lateness, Purpose, Timeline
 
+with deferrable_imports():
+    from dsdb.sql.text.dialects import add_dialect_hint
+
+_OF_OTHER_DIALECTS = ("42601", "42703", "42803", "42883", "0A000")
+"""The errors that a text in DuckDB's dialect gets."""
 _LOG = logging.getLogger(__name__)
 
 NEVER = float("inf")
@@ -563,6 +569,8 @@ class Session:
 
     def _error_for_client(self, error: Exception) -> SqlError:
         if isinstance(error, SqlError):
+            if error.sqlstate in _OF_OTHER_DIALECTS and self.running_id and self.state.settings["dialect"] == "postgresql":
+                add_dialect_hint(error, self._text)
             return error
         if isinstance(error, ProtocolError):
             return ProtocolViolationError(str(error))

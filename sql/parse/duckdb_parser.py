@@ -14,7 +14,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cache
-from typing import Any
+from typing import Any, ClassVar
 
 import duckdb
 from sqlglot import exp
@@ -105,7 +105,9 @@ _SPECIAL_CALLS = ("CAST", "TRY_CAST", "EXTRACT", "SUBSTRING", "TRIM", "POSITION"
 
 def refusal(what: str) -> FeatureNotSupportedError:
     """Return the error for something that might not give DuckDB's answer."""
-    return FeatureNotSupportedError(f"{what} is not supported in the duckdb dialect", hint="SET dialect = 'postgresql' has all of dsdb's SQL.")
+    return FeatureNotSupportedError(
+        f"{what} is not supported in the duckdb dialect", hint="SET dialect = 'postgresql' has all of dsdb's SQL."
+    )
 
 
 class _VerbatimDuckDB(DuckDB):
@@ -126,8 +128,8 @@ def _noting_text(production: Callable[..., Any]) -> Any:
 
 
 class _Parser(DuckDBParser):
-    FUNCTIONS: Any = {}
-    FUNCTION_PARSERS: Any = {name: DuckDBParser.FUNCTION_PARSERS[name] for name in _SPECIAL_CALLS}
+    FUNCTIONS: ClassVar[Any] = {}
+    FUNCTION_PARSERS: ClassVar[Any] = {name: DuckDBParser.FUNCTION_PARSERS[name] for name in _SPECIAL_CALLS}
     ADD_JOIN_ON_TRUE = False
     retreats_left = 0
 

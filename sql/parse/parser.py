@@ -63,7 +63,11 @@ class DeclareStatement(msgspec.Struct, frozen=True, kw_only=True):
     query: "ParsedStatement"
 
 
-OwnStatement: TypeAlias = SimpleStatement | ExplainStatement | PrepareStatement | DeclareStatement
+class DialectStatement(msgspec.Struct, frozen=True):
+    """A statement that is parsed when it runs, in the dialect that its session has then."""
+
+
+OwnStatement: TypeAlias = SimpleStatement | ExplainStatement | PrepareStatement | DeclareStatement | DialectStatement
 
 
 class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):

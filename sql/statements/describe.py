@@ -27,6 +27,9 @@ with deferrable_imports():
     from dsdb.sql.execute.plans.copy_from import copied_columns
     from dsdb.sql.statements.explain import plan_columns
 
+COLUMNS_ONLY = "\0"
+"""Begins the text of a query that only asks for columns, and so needs no privileges.  No client's text has this character."""
+
 
 def describe_statement(statement: ParsedStatement, session: SessionState, binder: StatementBinder) -> PreparedStatement:
     """Return a statement with the types of its parameters and its columns, None if it returns no rows.
@@ -38,7 +41,7 @@ def describe_statement(statement: ParsedStatement, session: SessionState, binder
     """
     tree = statement.tree
     if statement.row_tree is not None:
-        return describe_general(statement, binder)
+        return describe_general(statement, binder.as_root() if statement.text.startswith(COLUMNS_ONLY) else binder)
     if isinstance(tree, DeclareStatement):
         return msgspec.structs.replace(describe_statement(tree.query, session, binder), statement=statement, columns=None)
     if isinstance(tree, ExplainStatement):

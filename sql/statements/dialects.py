@@ -39,7 +39,14 @@ TRANSLATIONS_BYTES_MAX = 16 << 20
 
 class _Executor(Protocol):
     async def run(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, begin: Begin = ..., is_counted: bool = ..., described: PreparedStatement | None = ...
+        self,
+        session: SessionState,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+        *,
+        begin: Begin = ...,
+        is_counted: bool = ...,
+        described: PreparedStatement | None = ...,
     ) -> Result: ...
 
     async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement: ...
@@ -50,7 +57,9 @@ class DialectRunner:
 
     def __init__(self, executor: _Executor, planner: StatementPlanner, transactions: SessionTransactions) -> None:
         self._executor, self._planner, self._transactions = executor, planner, transactions
-        self._translations = SizedCache[tuple[Mapping[Question, Answer], Sequence[str]]](bytes_max=TRANSLATIONS_BYTES_MAX, entries_max=TRANSLATIONS_MAX)
+        self._translations = SizedCache[tuple[Mapping[Question, Answer], Sequence[str]]](
+            bytes_max=TRANSLATIONS_BYTES_MAX, entries_max=TRANSLATIONS_MAX
+        )
         """By the text and the types of its parameters."""
 
     async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:
@@ -81,7 +90,9 @@ class DialectRunner:
             if isinstance(error, SqlError) and session.settings["dialect"] == "duckdb":
                 error.position = None  # it is one in the translation
                 if NEW_PIVOT_VALUE in error.message:
-                    raise SerializationError("could not serialize access: PIVOT has met a new value", hint="Run the statement again.") from None
+                    raise SerializationError(
+                        "could not serialize access: PIVOT has met a new value", hint="Run the statement again."
+                    ) from None
             raise
 
     async def _run_together(self, session: SessionState, steps: Sequence[ParsedStatement], parameters: Sequence[Parameter]) -> Result:
@@ -136,7 +147,9 @@ class DialectRunner:
         if question.wants_rows:
             result = await self._executor.run(session, statement, parameters, is_counted=False)
             batches = [] if result.batches is None else [batch async for batch in result.batches]
-            return [tuple(map(str, row)) for row in result.rows or [row for batch in batches for row in rows_of_batch(batch, result.columns)]]
+            return [
+                tuple(map(str, row)) for row in result.rows or [row for batch in batches for row in rows_of_batch(batch, result.columns)]
+            ]
         types = [TEXT if each.type.is_unknown else each.type for each in parameters]
         described = await self._executor.describe(session, replace(exact(statement), text=COLUMNS_ONLY + statement.text), types)
         return [(column.name, duckdb_type(column.type)) for column in described.columns or ()]

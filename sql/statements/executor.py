@@ -21,6 +21,7 @@ Not here: time limits and cancellation, which the session handles.
 import math
 import re
 from collections.abc import AsyncIterator, Sequence
+from functools import cached_property
 
 import msgspec
 import trio
@@ -45,7 +46,7 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
+from dsdb.sql.parse.parser import DialectStatement, ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
 from dsdb.sql.ports.speculation import SpeculationError
@@ -89,6 +90,7 @@ from dsdb.timeline import Purpose, spending
 with deferrable_imports():
     from dsdb.sql.bind.statements.nested import assignment_to
     from dsdb.sql.history.as_of import past_timestamp
+    from dsdb.sql.statements.dialects import DialectRunner
     from dsdb.sql.statements.early_limits import early_limit
     from dsdb.sql.statements.executemany import may_run_together
     from dsdb.sql.statements.explain import with_whole_time
@@ -110,6 +112,8 @@ _FULL_DISK_ERRORS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
 _REPEATED = (TxnBlockNeededError, TransactionRetryError, DeadlineExceededError, BarredTableError, SpeculationError)
 _AUTOCOMMIT = Scope.AUTOCOMMIT
+_INDIRECT = (*CALLS, DialectStatement)
+"""Statements that may run another in their place."""
 
 
 class _Retries(msgspec.Struct):
@@ -169,6 +173,15 @@ class StatementExecutor:
         self._transactions = SessionTransactions(services, self._planner)
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
+
+    @cached_property
+    def _dialects(self) -> "DialectRunner":
+        return DialectRunner(self, self._planner, self._transactions)
+
+    async def prepare_for(self, session: SessionState, text: str) -> Sequence[ParsedStatement]:
+        """Parse a client's text as the settings of its session say.  Raises as `prepare` does."""
+        text = text if session.settings[STANDARD_STRINGS] == "on" else await standard_text(text)
+        return await (self._planner.prepare_in_dialect if session.settings["dialect"] == "duckdb" else self.prepare_in_thread)(text)
 
     async def run(
         self,
@@ -273,12 +286,14 @@ class StatementExecutor:
                 error.hint = hint
 
     async def _run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result:
-        call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None
-        if call is not None:
-            session.next_runs = ()
-            described = PreparedStatement(statement=call.statement, types=(), columns=call.columns)
-            running = self.run(session, call.statement, call.parameters, begin=begin, is_counted=False, described=described)
-            return await check_columns(call.columns, await running)
+        if isinstance(statement.tree, _INDIRECT):
+            if type(statement.tree) is DialectStatement:
+                return await self._dialects.run(session, statement, parameters, begin)
+            if (call := await resolve_execute(self._services, session, statement, parameters)) is not None:
+                session.next_runs = ()
+                described = PreparedStatement(statement=call.statement, types=(), columns=call.columns)
+                running = self.run(session, call.statement, call.parameters, begin=begin, is_counted=False, described=described)
+                return await check_columns(call.columns, await running)
         if session.transaction is not None or begin:
             result = await self._transactions.run(session, statement, parameters, begin)
             if result is not None:
@@ -364,6 +379,8 @@ class StatementExecutor:
             await self._catch_up(session, statement, [Parameter(type_, None) for type_ in declared])
         if type(statement.tree) is TransactionStatement:
             return PreparedStatement(statement=statement, types=(), columns=None)
+        if type(statement.tree) is DialectStatement:
+            return await self._dialects.describe(session, statement, types)
         if _SHOWS.match(masked(statement.text[:SYNCHRONOUS_CHARS_MAX])) and not statement.parameters:
             columns = (await self.run(session, statement, ())).columns
             return PreparedStatement(statement=statement, types=(), columns=columns)
@@ -442,7 +459,7 @@ class StatementExecutor:
         The first error ends the text; earlier statements stay committed.
         """
         try:
-            statements = await self.prepare_in_thread(text if session.settings[STANDARD_STRINGS] == "on" else await standard_text(text))
+            statements = await (self.prepare_in_thread(text) if session.settings.has_plain_texts else self.prepare_for(session, text))
         except SqlError:
             session.fail_transaction()
             raise

@@ -106,8 +106,9 @@ with deferrable_imports():
     from dsdb.sql.statements.explain import ExplainPlan
     from dsdb.sql.statements.general_plans import OpenParameters, with_literals
     from dsdb.sql.statements.nested.computed import compile_call
-    from dsdb.sql.statements.scripts import parse_script
+    from dsdb.sql.statements.scripts import parse_in_dialect, parse_script
     from dsdb.sql.text.assigned_literals import split_assigned
+    from dsdb.sql.text.dialects import sets_dialect
 
 PLANS_MAX = 2_048
 PLANS_BYTES_MAX = 64 << 20
@@ -157,8 +158,16 @@ class StatementPlanner:
         if TRACE_KEY in text:
             text = split_trace(text).text
         if len(text) > SCANNED_CHARS_MAX:
-            return await parse_script(text, self._texts.get, self._parse)
-        return self._texts.get(text) or await self._parse(text)
+            return await (self.prepare_in_dialect(text) if sets_dialect(text) else parse_script(text, self._texts.get, self._parse))
+        return self._texts.get(text) or await (self.prepare_in_dialect if ";" in text and sets_dialect(text) else self._parse)(text)
+
+    async def prepare_in_dialect(self, text: str) -> Sequence[ParsedStatement]:
+        """Do the same for a session in another dialect, or for a text that may set one."""
+
+        async def parse(part: str) -> Sequence[ParsedStatement]:
+            return self._texts.get(part) or await self._parse(part)
+
+        return await parse_in_dialect(text, parse)
 
     async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
         is_wide = len(text) > SCANNED_CHARS_MAX or text.count(",") >= ROW_VALUES_MIN - 1

@@ -13,10 +13,11 @@ import msgspec
 
 from dsdb.scheduler import turn
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.tokenizer import UNCOUNTED_TOKENS
+from dsdb.sql.parse.parser import DialectStatement, ParsedStatement
+from dsdb.sql.parse.tokenizer import UNCOUNTED_TOKENS, check_text
 from dsdb.sql.resources.memory_budget import TOKEN_BYTES, Holding
-from dsdb.sql.resources.worker_thread import run_in_thread
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
+from dsdb.sql.text.dialects import follows_dialect, with_numbered_parameters
 from dsdb.sql.text.scanner import statement_spans
 
 STATEMENT_BYTES = 600
@@ -68,6 +69,26 @@ async def parse_script(
                 await turn()
         found = await run_in_thread(_next_spans, spans) if len(found) == SPLIT_STATEMENTS_MAX else []
     return script
+
+
+async def parse_in_dialect(text: str, parse: Callable[[str], Awaitable[Sequence[ParsedStatement]]]) -> Sequence[ParsedStatement]:
+    """Return the statements of a text, but leave those unparsed to which the setting `dialect` applies."""
+
+    async def parse_part(part: str) -> Sequence[ParsedStatement]:
+        found = by_dialect(part) if len(part) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(by_dialect, part)
+        return await parse(part) if found is None else [found]
+
+    return await parse_script(text, lambda _: None, parse_part)
+
+
+def by_dialect(text: str) -> ParsedStatement | None:
+    """Return the only statement of a text as a `DialectStatement`; None if the setting does not apply to it.  Raises SqlErrors."""
+    check_text(text)
+    spans = list(islice(statement_spans(text), 2))
+    if len(spans) != 1 or not follows_dialect(own := text[slice(*spans[0])]):
+        return None
+    parameters = 0 if own[:7].lower() == "prepare" else with_numbered_parameters(own)[1]
+    return ParsedStatement(text=own, tree=DialectStatement(), parameters=parameters)
 
 
 def _next_spans(spans: Iterator[tuple[int, int]]) -> list[tuple[int, int]]:

@@ -1,18 +1,20 @@
 """Tells from their words which statements the setting `dialect` applies to, and which look like DuckDB's."""
 
 import re
-from itertools import count
+from itertools import count, islice
 
 from dsdb.sql.errors import SqlError, SqlSyntaxError
-from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, Kind, masked, parts_of, substituted
+from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, Kind, masked, parts_of, statement_spans, substituted
 
 HINTED_CHARS_MAX = 16_384
 
-_QUERY = r"(?:\(\s*+)*(?:select|from|with|values|(?:un)?pivot|pivot_wider|pivot_longer|summarize|describe|desc|insert|update|delete|merge)\b"
+_QUERY = (
+    r"(?:\(\s*+)*(?:select|from|with|values|(?:un)?pivot|pivot_wider|pivot_longer|summarize|describe|desc|insert|update|delete|merge)\b"
+)
 _HEAD = re.compile(
     rf"""\s*(?:explain\b[\w\s,()]{{0,200}}?)?(?:
         declare\b.{{0,200}}?\bfor\b
-        | prepare\s+(?:{MASKED_NAME})\s*(?:\((?P<types>.{{0,2000}}?)\)\s*)?\bas\b
+        | prepare\s+(?-x:{MASKED_NAME})\s*(?:\((?P<types>.{{0,2000}}?)\)\s*)?\bas\b
         | create\s+(?:(?:or|replace|global|local|temp|temporary|unlogged|materialized|recursive)\s+)*(?P<kind>table|view)\b.*?\bas\b
     )?\s*+(?={_QUERY})""",
     re.IGNORECASE | re.VERBOSE | re.DOTALL,
@@ -21,6 +23,7 @@ REPLACED_TABLE = re.compile(
     rf"create\s+or\s+replace\s+(?P<temporary>temp(?:orary)?\s+)?table\s+(?P<schema>(?:(?:{MASKED_NAME})\s*\.\s*)*)(?P<name>{MASKED_NAME})",
     re.IGNORECASE,
 )
+_SETS_DIALECT = re.compile(r"""(?:set|local|session|set_config\()\s*['"]?dialect\b""", re.IGNORECASE)
 _CATALOG = re.compile(r"\b(?:(?:pg_catalog|information_schema)\.|(?:from|join)\s+(?:system\.|pg_(?!temp))|pg_\w+\()", re.IGNORECASE)
 _VALUES = re.compile(r'insert\s+into\s[\w\s.,"#()]+?\bvalues\s*\(', re.IGNORECASE)
 _CONSTANTS = re.compile(rf"{MASKED_STRING}|[\s\d(),.?$]+|(?<=[(,\s])-(?=\d)|\b(?:null|true|false|default)\b", re.IGNORECASE)
@@ -42,7 +45,8 @@ def head_of(statement: str) -> re.Match[str] | None:
 def follows_dialect(statement: str) -> bool:
     """Tell whether the setting applies to a statement.
 
-    Drivers and tools query the catalogue in PostgreSQL's dialect, whatever their user has set.  An INSERT of constants needs no translation.
+    Drivers and tools query the catalogue in PostgreSQL's dialect, whatever their user has set.
+    An INSERT of constants needs no translation.
     """
     words = masked(statement)
     if REPLACED_TABLE.match(words):
@@ -53,6 +57,14 @@ def follows_dialect(statement: str) -> bool:
         return False
     comments = (statement[part.start : part.end] for part in parts_of(statement) if part.kind is not Kind.STRING)
     return "/* dialect: postgresql */" not in comments
+
+
+def sets_dialect(text: str) -> bool:
+    """Tell whether a text may change the setting for one of its later statements."""
+    found = _SETS_DIALECT.search(text) if "dialect" in text or "DIALECT" in text or "Dialect" in text else None
+    return (
+        found is not None and text.find(";", found.end(), len(text.rstrip()) - 1) >= 0 and len(list(islice(statement_spans(text), 2))) > 1
+    )
 
 
 def with_numbered_parameters(statement: str) -> tuple[str, int]:

@@ -56,9 +56,7 @@ from dsdb.sql.resources.worker_thread import are_heavy, run_in_thread
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.statements.executor import standard_text
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.text.backslash_strings import STANDARD_STRINGS
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
@@ -163,8 +161,10 @@ class NativeConnection(ClientConnection[ClientMessage]):
     async def _run_text(self, message: Execute) -> None:
         parameters = await run_in_thread(parameters_of, message) if are_heavy(message.values) else parameters_of(message)
         self.session.parameters = parameters
-        text = message.sql if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(message.sql)
-        statements = await self.session.executor.prepare_in_thread(text)
+        if self._state.settings.has_plain_texts:
+            statements = await self.session.executor.prepare_in_thread(message.sql)
+        else:
+            statements = await self.session.executor.prepare_for(self._state, message.sql)
         if self._input_reader is not None:
             if len(statements) > 1:
                 raise FeatureNotSupportedError(
@@ -200,8 +200,10 @@ class NativeConnection(ClientConnection[ClientMessage]):
                 raise ClientGoneError
             self._watch()
         self.session.parameters = parameters = runs.first()
-        text = message.sql if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(message.sql)
-        statements = await self.session.executor.prepare_in_thread(text)
+        if self._state.settings.has_plain_texts:
+            statements = await self.session.executor.prepare_in_thread(message.sql)
+        else:
+            statements = await self.session.executor.prepare_for(self._state, message.sql)
         if len(statements) != 1:
             raise FeatureNotSupportedError("only a single statement can run many times", hint="Send each statement on its own.")
         state = self._state

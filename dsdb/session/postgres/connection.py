@@ -267,6 +267,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self._portals.clear()
         if state.settings is not self._told:
             self.queue(reported_settings(state.settings, self._told))
+            if state.settings["dialect"] != self._told["dialect"]:
+                self._statements.follow_dialect()
+                for form in self._forms.values():
+                    form.bound = None
             self._told = state.settings
         if self._listener.channels:
             await self._queue_due_notifications()
@@ -289,17 +293,20 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     # Running statements.
 
     def _prepare(self, text: str) -> Awaitable[Sequence[ParsedStatement | CopyCommand]]:
-        has_copy = "copy" in text.lower() and _HAS_COPY.search(masked(text))
-        return self._prepare_copies(text) if has_copy else self.session.executor.prepare_in_thread(text)
+        is_plain = self._state.settings.has_plain_texts
+        if "copy" in text.lower() and (not is_plain or _HAS_COPY.search(masked(text))):
+            return self._prepare_copies(text)
+        return self.session.executor.prepare_in_thread(text) if is_plain else self.session.executor.prepare_for(self._state, text)
 
     async def _prepare_copies(self, text: str) -> list[ParsedStatement | CopyCommand]:
+        text = text if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(text)
         parts = split_copies(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(split_copies, text)
         found: list[ParsedStatement | CopyCommand] = []
         for part in [text] if parts is None else parts:
             if isinstance(part, CopyCommand):
                 found.append(part)
             else:
-                found += await self.session.executor.prepare_in_thread(part)
+                found += await self.session.executor.prepare_for(self._state, part)
         return found
 
     async def run_statement(
@@ -349,8 +356,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if "" in self._portals:
             await self._close_portal("")
         self._unchecked = None
-        text = message.text if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(message.text)
-        statements = await self._prepare(text)
+        statements = await self._prepare(message.text)
         if not statements:
             await self.commit_implicit(QUERY)
             self._outbox.append(EMPTY_QUERY)
@@ -453,8 +459,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _parse(self, message: Parse) -> None:
         name, self._unchecked = message.name, None
         self._statements.make_room(name)
-        text = message.text if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(message.text)
-        found = await self._prepare(text)
+        found = await self._prepare(message.text)
         if len(found) > 1:
             raise SqlSyntaxError("cannot insert multiple commands into a prepared statement")
         prepared = Prepared(message.text, found[0] if found else None, message.types)

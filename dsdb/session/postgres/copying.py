@@ -97,7 +97,10 @@ async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, 
     session = connection.session
     is_only = not command.query and await session.executor.may_have_children(session.state, command.name)
     table, names = "ONLY " * is_only + command.table, ", ".join(map(quoted_name, command.columns))
-    found = await session.executor.prepare_in_thread(command.query or f"SELECT {names or '*'} FROM {table}")
+    if command.query:
+        found = await session.executor.prepare_for(session.state, command.query)
+    else:
+        found = await session.executor.prepare_in_thread(f"SELECT {names or '*'} FROM {table}")
     if len(found) != 1:
         raise SqlSyntaxError("COPY ... TO takes one query")
     if not command.query and not command.columns:

@@ -5,17 +5,19 @@ even one that fails, or the next Query.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import TypeAlias
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.postgres.messages import CACHED_MAX
 from dsdb.protocol.postgres.values import NAME_TYPE_IDS, sql_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
-from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
+from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, SqlError, UndefinedPreparedStatementError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
 from dsdb.sql.resources.memory_budget import Holding
@@ -25,6 +27,9 @@ from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.prepared import PREPARED_MAX
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+
+with deferrable_imports():
+    from dsdb.sql.statements.scripts import by_dialect
 
 Decoder: TypeAlias = Callable[[Sequence[bytes | None], "Prepared", Settings, list[Holding]], tuple[Parameter, ...]]
 """Decodes the values of a Bind.  The list gets the memory of long arrays.  Raises SqlError."""
@@ -103,6 +108,15 @@ class PreparedStatements:
         if name and prepared.described is not None:
             self._state.take_prepared(name, prepared.described)
         self.by_name[name] = prepared
+
+    def follow_dialect(self) -> None:
+        """Let the statements follow a change of the dialect, because drivers prepare statements without telling their users."""
+        for prepared in self.by_name.values():
+            if prepared.is_planned:
+                with suppress(SqlError):
+                    found = by_dialect(prepared.text)
+                    if found is not None and found.parameters == prepared.parameters:
+                        prepared.statement = found
 
     def remove(self, name: str) -> None:
         """Drop a statement, if it exists."""

@@ -9,7 +9,21 @@ from sqlglot import exp
 from dsdb.sql.bind.duckdb_dialect.functions import FUNCTIONS, argument, called, constant
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope
 from dsdb.sql.bind.duckdb_dialect.signatures import AGGREGATES, SCALARS, resolve
-from dsdb.sql.bind.duckdb_dialect.values import EXACT, NULL, Has, Value, cast, combined, filled, list_of, listed, mapped, own_type, scale_of, settled
+from dsdb.sql.bind.duckdb_dialect.values import (
+    EXACT,
+    NULL,
+    Has,
+    Value,
+    cast,
+    combined,
+    filled,
+    list_of,
+    listed,
+    mapped,
+    own_type,
+    scale_of,
+    settled,
+)
 from dsdb.sql.parse.duckdb_parser import construct_name, duckdb_function_names, refusal
 from dsdb.sql.text.names import quoted_name
 
@@ -143,7 +157,9 @@ def _quantile(name: str, values: Sequence[Value], clauses: _Clauses) -> Value:
         list_of(value.type)
         # The float of the fraction must not be greater than the fraction.
         grouped = f"percentile_disc({float(fraction) * (1 - 1e-15)!r}::float8) WITHIN GROUP (ORDER BY {{0}}){{over}}"
-        return clauses.fill(name, f"{ordered}[greatest(ceil({count} * {fraction}), 1)::int]" if clauses.over else grouped, value.type, [value])
+        return clauses.fill(
+            name, f"{ordered}[greatest(ceil({count} * {fraction}), 1)::int]" if clauses.over else grouped, value.type, [value]
+        )
     scale = scale_of(value.type) if value.kind == "DECIMAL" else None
     number = argument(value if scale is None else filled(f"{{0}} * {10**scale}", "DECIMAL", value), "DOUBLE")
     template = f"percentile_cont({fraction}) WITHIN GROUP (ORDER BY {{0}}){{over}}"
@@ -200,7 +216,9 @@ def _of_list(name: str, items: Value) -> Value:
     if name not in _OF_LISTS:
         raise refusal(f"{name} of a list")
     result = _aggregate(name, [_item(items, "items")], _Clauses())
-    return filled("CASE WHEN {0} IS NOT NULL THEN (SELECT {result} FROM unnest({0}) items(item)) END", result.type, items, result=result.sql)
+    return filled(
+        "CASE WHEN {0} IS NOT NULL THEN (SELECT {result} FROM unnest({0}) items(item)) END", result.type, items, result=result.sql
+    )
 
 
 def comprehension(source: exp.Expr, names: Sequence[exp.Expr], result: exp.Expr | None, kept: exp.Expr | None, scope: Scope) -> Value:

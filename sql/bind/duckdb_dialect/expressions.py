@@ -10,24 +10,60 @@ from dsdb.sql.bind.duckdb_dialect.calls import call, comprehension, condition
 from dsdb.sql.bind.duckdb_dialect.functions import argument, called, interval, json_member
 from dsdb.sql.bind.duckdb_dialect.scope import Query, Scope, select
 from dsdb.sql.bind.duckdb_dialect.signatures import applied
-from dsdb.sql.bind.duckdb_dialect.values import NULL, NUMBERS, Has, Value, cast, combined, comparable, filled, list_of, listed, string, try_cast, unified
+from dsdb.sql.bind.duckdb_dialect.values import (
+    NULL,
+    NUMBERS,
+    Has,
+    Value,
+    cast,
+    combined,
+    comparable,
+    filled,
+    list_of,
+    listed,
+    string,
+    try_cast,
+    unified,
+)
 from dsdb.sql.errors import SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.parse.duckdb_parser import construct_name, refusal
 from dsdb.sql.text.names import quoted_name
 
 COMPARISONS: dict[type, str] = {
-    **{exp.EQ: "=", exp.NEQ: "<>", exp.LT: "<", exp.LTE: "<=", exp.GT: ">", exp.GTE: ">="},
-    **{exp.NullSafeEQ: "IS NOT DISTINCT FROM", exp.NullSafeNEQ: "IS DISTINCT FROM"},
+    exp.EQ: "=",
+    exp.NEQ: "<>",
+    exp.LT: "<",
+    exp.LTE: "<=",
+    exp.GT: ">",
+    exp.GTE: ">=",
+    exp.NullSafeEQ: "IS NOT DISTINCT FROM",
+    exp.NullSafeNEQ: "IS DISTINCT FROM",
 }
 _OPERATORS: dict[type, str] = {
-    **{exp.Add: "+", exp.Sub: "-", exp.Mul: "*", exp.Div: "/", exp.IntDiv: "//", exp.Mod: "%", exp.Pow: "pow", exp.DPipe: "||"},
-    **{exp.BitwiseAnd: "&", exp.BitwiseOr: "|", exp.StartsWith: "starts_with"},
-    **{exp.RegexpLike: "regexp_matches", exp.SimilarTo: "regexp_full_match"},
+    exp.Add: "+",
+    exp.Sub: "-",
+    exp.Mul: "*",
+    exp.Div: "/",
+    exp.IntDiv: "//",
+    exp.Mod: "%",
+    exp.Pow: "pow",
+    exp.DPipe: "||",
+    exp.BitwiseAnd: "&",
+    exp.BitwiseOr: "|",
+    exp.StartsWith: "starts_with",
+    exp.RegexpLike: "regexp_matches",
+    exp.SimilarTo: "regexp_full_match",
 }
 _TYPES = {
     **{name: name for name in ("BOOLEAN", "SMALLINT", "BIGINT", "FLOAT", "DOUBLE", "DATE", "TIME", "INTERVAL", "UUID", "JSON")},
-    **{"INT": "INTEGER", "INT128": "HUGEINT", "TEXT": "VARCHAR", "VARBINARY": "BLOB", "JSONB": "jsonb"},
-    **{"TIMESTAMP": "TIMESTAMP", "TIMESTAMPNTZ": "TIMESTAMP", "TIMESTAMPTZ": "TIMESTAMPTZ"},
+    "INT": "INTEGER",
+    "INT128": "HUGEINT",
+    "TEXT": "VARCHAR",
+    "VARBINARY": "BLOB",
+    "JSONB": "jsonb",
+    "TIMESTAMP": "TIMESTAMP",
+    "TIMESTAMPNTZ": "TIMESTAMP",
+    "TIMESTAMPTZ": "TIMESTAMPTZ",
 }
 
 
@@ -188,7 +224,9 @@ def _subscript(node: exp.Bracket, scope: Scope) -> Value:
 def _document(node: exp.Expr, scope: Scope) -> Value:
     if isinstance(node, exp.Paren):
         return _document(node.this, scope)
-    return json_member(_document(node.this, scope), scope.value(node.expression)) if isinstance(node, exp.JSONExtract) else scope.value(node)
+    return (
+        json_member(_document(node.this, scope), scope.value(node.expression)) if isinstance(node, exp.JSONExtract) else scope.value(node)
+    )
 
 
 def _trim(node: exp.Trim, scope: Scope) -> Value:

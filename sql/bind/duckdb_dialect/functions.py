@@ -6,22 +6,64 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from dsdb.sql.bind.duckdb_dialect.signatures import applied
-from dsdb.sql.bind.duckdb_dialect.values import EXACT, INTEGERS, MOMENTS, NUMBERS, ROUNDED, UNTYPED, Has, Value, cast, combined, common_type, comparable, filled, is_implicit, list_of, listed, own_type, scale_of, settled, string, unified
+from dsdb.sql.bind.duckdb_dialect.values import (
+    EXACT,
+    INTEGERS,
+    MOMENTS,
+    NUMBERS,
+    ROUNDED,
+    UNTYPED,
+    Has,
+    Value,
+    cast,
+    combined,
+    common_type,
+    comparable,
+    filled,
+    is_implicit,
+    list_of,
+    listed,
+    own_type,
+    scale_of,
+    settled,
+    string,
+    unified,
+)
 from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.names import quoted_text
 
 _PARTS = {
     **{name: name for name in ("year", "quarter", "month", "week", "day", "hour", "minute", "second", "millisecond", "microsecond")},
     **{name: name for name in ("dow", "doy", "isodow", "isoyear", "decade", "century", "epoch")},
-    **{"dayofweek": "dow", "weekday": "dow", "dayofyear": "doy", "dayofmonth": "day", "weekofyear": "week"},
+    "dayofweek": "dow",
+    "weekday": "dow",
+    "dayofyear": "doy",
+    "dayofmonth": "day",
+    "weekofyear": "week",
 }
 _SECONDS = {"week": "604800", "day": "86400", "hour": "3600", "minute": "60", "second": "1", "millisecond": "0.001"}
 _MONTHS = {"year": 12, "quarter": 3, "month": 1}
 _NUMERIC_FIELDS = {"%Y": "YYYY", "%m": "MM", "%d": "DD", "%H": "HH24", "%M": "MI", "%S": "SS"}
 _FIELDS = {
     **_NUMERIC_FIELDS,
-    **{"%y": "YY", "%I": "HH12", "%p": "AM", "%f": "US", "%g": "MS", "%j": "DDD", "%V": "IW", "%G": "IYYY", "%u": "ID", "%%": '"%"'},
-    **{"%a": "Dy", "%A": "FMDay", "%b": "Mon", "%B": "FMMonth", "%-d": "FMDD", "%-m": "FMMM", "%-H": "FMHH24", "%-I": "FMHH12"},
+    "%y": "YY",
+    "%I": "HH12",
+    "%p": "AM",
+    "%f": "US",
+    "%g": "MS",
+    "%j": "DDD",
+    "%V": "IW",
+    "%G": "IYYY",
+    "%u": "ID",
+    "%%": '"%"',
+    "%a": "Dy",
+    "%A": "FMDay",
+    "%b": "Mon",
+    "%B": "FMMonth",
+    "%-d": "FMDD",
+    "%-m": "FMMM",
+    "%-H": "FMHH24",
+    "%-I": "FMHH12",
 }
 _CLASSES = {"d": "0-9", "w": "0-9A-Za-z_", "s": r" \t\n\f\r"}
 _PATTERN_PART = re.compile(r"\[\^?(?:\\.|[^]\[\\])+\]|\\.|\(\?:?|(?:[*+?]|\{\d+,?\d*\})\??|.", re.DOTALL)

@@ -41,7 +41,11 @@ def with_clause(node: exp.Expr, scope: Scope) -> str:
         return ""
     for item in clause.expressions:
         key, name, body = item.alias.lower(), scope.translation.alias(f"{item.alias}#"), item.this
-        if clause.recursive and isinstance(body, exp.Union) and any(each.name.lower() == key for each in body.expression.find_all(exp.Table)):
+        if (
+            clause.recursive
+            and isinstance(body, exp.Union)
+            and any(each.name.lower() == key for each in body.expression.find_all(exp.Table))
+        ):
             if any(map(body.args.get, ("with_", "order", "limit", "offset", "by_name"))):
                 raise refusal("this form of a recursive query")
             first = scope.query(body.this)
@@ -88,7 +92,9 @@ def converted(query: Query, types: Sequence[str], scope: Scope) -> Query:
     if list(types) == list(query.types):
         return query
     source = scope.source(query)
-    return select([Column(name, cast(each.value, type_)) for name, each, type_ in zip(query.names, source.columns, types)], f"FROM {source.sql}")
+    return select(
+        [Column(name, cast(each.value, type_)) for name, each, type_ in zip(query.names, source.columns, types)], f"FROM {source.sql}"
+    )
 
 
 def _set_operation(node: exp.SetOperation, scope: Scope) -> Query:
@@ -144,7 +150,9 @@ def _select(node: exp.Select, outer: Scope) -> Query:
         if on:
             window = f"PARTITION BY {listed([moved[each] for each in on])}{_order_clause(keys, ())}"
             clauses = f"FROM (SELECT *, row_number() OVER ({window}) AS place {clauses}) {rows.alias} WHERE place = 1"
-    return select(outputs, clauses + _order_clause(keys, outputs) + _limits(node, outer), "SELECT DISTINCT" if distinct and not on else "SELECT")
+    return select(
+        outputs, clauses + _order_clause(keys, outputs) + _limits(node, outer), "SELECT DISTINCT" if distinct and not on else "SELECT"
+    )
 
 
 def _sampled(source: Source, sample: exp.Expr, scope: Scope) -> Source:

@@ -122,7 +122,9 @@ def described(source: Source, table: str | None, scope: Scope) -> Query:
     for column in source.columns:
         null, key, default = facts.get(column.name, ("YES", "", ""))
         texts = {"null": null, "key": key, "default": default.removesuffix("::text"), "extra": ""}
-        rows.append(select(_heading(column) + [Column(name, cast(string(text) if text else NULL, "VARCHAR")) for name, text in texts.items()], ""))
+        rows.append(
+            select(_heading(column) + [Column(name, cast(string(text) if text else NULL, "VARCHAR")) for name, text in texts.items()], "")
+        )
     return _in_order(rows, scope)
 
 
@@ -165,7 +167,11 @@ def _distribution(value: Value) -> dict[str, Value]:
     for percent in (25, 50, 75):
         # The ranks between which DuckDB's t-digest interpolates while it is exact.
         rank = f"least(greatest(n * 0.{percent}::float8 + 0.5, 1), n)"
-        low, high, part = f"min(x) FILTER (WHERE rank = floor({rank}))", f"min(x) FILTER (WHERE rank = ceil({rank}))", f"min({rank} - floor({rank}))"
+        low, high, part = (
+            f"min(x) FILTER (WHERE rank = floor({rank}))",
+            f"min(x) FILTER (WHERE rank = ceil({rank}))",
+            f"min({rank} - floor({rank}))",
+        )
         if value.kind in NUMBERS:
             between = cast(Value(f"({low} + (({high})::float8 - {low}) * {part})", "DOUBLE"), type_)
         elif value.type == "DATE":

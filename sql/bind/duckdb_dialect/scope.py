@@ -134,7 +134,9 @@ class Scope:
     def aliased(self, relation: Query, table: str, names: Sequence[str]) -> Source:
         """Do the same for the name of a table, or a call."""
         alias, names = self.translation.alias(table or "subquery"), renamed(relation.names, names)
-        columns = [Column(name, Value(f"{alias}.{quoted_name(name)}", type_, Has.COLUMN), table) for name, type_ in zip(names, relation.types)]
+        columns = [
+            Column(name, Value(f"{alias}.{quoted_name(name)}", type_, Has.COLUMN), table) for name, type_ in zip(names, relation.types)
+        ]
         renaming = "" if names == list(relation.names) else f"({', '.join(map(quoted_name, names))})"
         return Source(f"{relation.sql} AS {alias}{renaming}", columns, alias=alias)
 

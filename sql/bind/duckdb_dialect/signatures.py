@@ -13,14 +13,29 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from dsdb.sql.bind.duckdb_dialect.values import INTEGERS, NUMBERS, UNTYPED, Value, cast, common_type, filled, is_implicit, kind_of, list_of, own_type, settled
+from dsdb.sql.bind.duckdb_dialect.values import (
+    INTEGERS,
+    NUMBERS,
+    UNTYPED,
+    Value,
+    cast,
+    common_type,
+    filled,
+    is_implicit,
+    kind_of,
+    list_of,
+    own_type,
+    settled,
+)
 from dsdb.sql.parse.duckdb_parser import refusal
 
 _LOGARITHM = "CASE WHEN {0} = 0 THEN '-inf' WHEN {0} < 0 THEN 'nan' ELSE %s(nullif(abs({0}), 0)) END"
-_SCALARS = f"""
+_SCALARS = (
+    f"""
 ln (DOUBLE) DOUBLE = {_LOGARITHM % "ln"}
 log log10 (DOUBLE) DOUBLE = {_LOGARITHM % "log"}
-""" + r"""
+"""
+    + r"""
 + - (DATE INT) DATE = {0} {name} {1}
 + (INT DATE) DATE = {0} + {1}
 - (DATE DATE) BIGINT = {0} - {1}
@@ -112,6 +127,7 @@ current_setting (VARCHAR) VARCHAR = current_setting({0})
 nextval currval (VARCHAR) BIGINT = {name}({0})
 has_table_privilege (VARCHAR VARCHAR) BOOLEAN = has_table_privilege({0}, {1})
 """
+)
 _AGGREGATES = """
 count count_star () BIGINT = count(*){over}
 count (ANY) BIGINT = count({distinct}{0}){over}
@@ -191,7 +207,9 @@ def resolve(name: str, arguments: Sequence[Value]) -> tuple[str, str, list[Value
         if len(parameters) != len(arguments) or not all(map(_takes, parameters, arguments)):
             continue
         pairs = list(zip(parameters, arguments))
-        common = common_type([value.type[:-2] if wanted == "T[]" else value.type for wanted, value in pairs if wanted in (*_GENERIC, "T[]")])
+        common = common_type(
+            [value.type[:-2] if wanted == "T[]" else value.type for wanted, value in pairs if wanted in (*_GENERIC, "T[]")]
+        )
         types = {**dict.fromkeys(_GENERIC, common), "INT": "INTEGER"}
         if "T[]" in (*parameters, result) or "array_agg" in template:
             types["T[]"] = list_of(common)

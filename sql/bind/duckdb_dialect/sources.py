@@ -115,7 +115,9 @@ def _join(join: exp.Join, left: Source, right: Source, outer: Scope) -> Source:
     for column in left.columns:
         if is_outer and column in pairs:
             other = pairs[column]
-            columns.append(other._replace(table="") if join.side == "RIGHT" else Column(column.name, called("coalesce", column.value, other.value)))
+            columns.append(
+                other._replace(table="") if join.side == "RIGHT" else Column(column.name, called("coalesce", column.value, other.value))
+            )
         columns.append(column._replace(is_hidden=True) if is_outer and column in pairs else column)
     columns += [each._replace(is_hidden=each in pairs.values()) for each in right.columns]
     return Source(f"{left.sql} {join.side} JOIN {sql}", columns, left.conditions)

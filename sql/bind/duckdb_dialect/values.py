@@ -27,8 +27,15 @@ UNTYPED = ("NULL", "UNKNOWN")
 
 _OWN_NAMES = {
     **{name: name.lower() for name in ("BOOLEAN", "SMALLINT", "INTEGER", "BIGINT", "DATE", "INTERVAL", "UUID", "JSON")},
-    **{"FLOAT": "real", "DOUBLE": "double precision", "VARCHAR": "text", "BLOB": "bytea", "DECIMAL": "numeric", "UNKNOWN": "unknown"},
-    **{"TIME": "time without time zone", "TIMESTAMP": "timestamp without time zone", "TIMESTAMPTZ": "timestamp with time zone"},
+    "FLOAT": "real",
+    "DOUBLE": "double precision",
+    "VARCHAR": "text",
+    "BLOB": "bytea",
+    "DECIMAL": "numeric",
+    "UNKNOWN": "unknown",
+    "TIME": "time without time zone",
+    "TIMESTAMP": "timestamp without time zone",
+    "TIMESTAMPTZ": "timestamp with time zone",
 }
 _DUCKDB_NAMES = {own: name for name, own in _OWN_NAMES.items()}
 _STAND_INS = {"TINYINT": "smallint", "HUGEINT": "numeric(38,0)", "NULL": "integer", "UNKNOWN": "text"}
@@ -272,7 +279,9 @@ def _from_text(value: Value, target: str) -> Value:
         value = filled(template, "VARCHAR", value, format=_FORMATS[kind])
     elif not re.fullmatch(_FORMATS[kind], value.literal, re.IGNORECASE):
         raise refusal(f"reading {quoted_text(value.literal)} as {target}")
-    return _plain(_plain(value, "DECIMAL") if kind in INTEGERS else value, target)._replace(literal=value.literal if kind == "INTERVAL" else None)
+    return _plain(_plain(value, "DECIMAL") if kind in INTEGERS else value, target)._replace(
+        literal=value.literal if kind == "INTERVAL" else None
+    )
 
 
 def try_cast(value: Value, target: str) -> Value:
@@ -280,6 +289,8 @@ def try_cast(value: Value, target: str) -> Value:
     value, kind = settled(value), kind_of(target)
     if value.type == "VARCHAR" and kind in _DOUBTFUL:
         check = "pg_input_is_valid({0}, 'timestamp')" if kind in MOMENTS else "TRUE"
-        template = f"CASE WHEN {{0}} ~* '^({{format}})$' THEN CASE WHEN {check} THEN {{0}} END WHEN {{0}} ~* '^({{doubtful}})$' THEN {{0}} END"
+        template = (
+            f"CASE WHEN {{0}} ~* '^({{format}})$' THEN CASE WHEN {check} THEN {{0}} END WHEN {{0}} ~* '^({{doubtful}})$' THEN {{0}} END"
+        )
         value = filled(template, "VARCHAR", value, format=_FORMATS[kind], doubtful=_DOUBTFUL[kind])
     return cast(value, target)

@@ -43,7 +43,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.parse.commands import Command
-from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, PrepareStatement, position_of
+from dsdb.sql.parse.parser import DeclareStatement, DialectStatement, ExplainStatement, ParsedStatement, PrepareStatement, position_of
 from dsdb.sql.parse.rights.grants import GrantStatement
 from dsdb.sql.parse.rights.policies import PolicyStatement
 from dsdb.sql.parse.schema.alter_actions import SetSchema
@@ -149,6 +149,8 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
             raise UndefinedPreparedStatementError(f'prepared statement "{tree.name}" does not exist')
         case TransactionStatement():
             raise FeatureNotSupportedError(f"{tree.tag} cannot be explained")
+        case DialectStatement():
+            raise FeatureNotSupportedError("only a client's statement can be in another dialect")
     return tree
 
 

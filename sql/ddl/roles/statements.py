@@ -200,7 +200,7 @@ class _RoleChange:
         kept, value = dict(settings), self._session.setting(name) if change.is_current else change.value
         if value is None:
             kept.pop(name, None)
-        elif name in ("session_authorization", "transaction_read_only"):
+        elif name in ("session_authorization", "transaction_read_only", "dialect"):
             raise FeatureNotSupportedError(f'parameter "{name}" cannot be stored for new sessions')
         else:
             changeable_setting(name).checked(name, value)

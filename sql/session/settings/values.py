@@ -78,6 +78,11 @@ class Settings(dict[str, str]):
         return tuple([self[name] for name in (*names, "wide_numerics")])
 
     @cached_property
+    def has_plain_texts(self) -> bool:
+        """Whether the parser takes the client's texts as they are."""
+        return self[STANDARD_STRINGS] == "on" and self["dialect"] == "postgresql"
+
+    @cached_property
     def is_xmin_xid(self) -> bool:
         """Whether the system column xmin has the type xid."""
         return self["xmin_type"] == "xid"

@@ -1,0 +1,1 @@
+"""Compares dsdb's dialect `duckdb` with DuckDB."""
