@@ -80,7 +80,7 @@ Lambda: this expressions colon
 Anonymous Order Bracket Schema UnpivotColumns: this expressions
 Tuple Array Rollup Cube GroupingSets Returning: expressions
 From Where Having Qualify Summarize Describe Paren Not Neg Boolean Var Placeholder RawString DataTypeParam: this
-Exists Any All IgnoreNulls RespectNulls PositionalColumn: this
+Exists Any All IgnoreNulls RespectNulls: this
 And Or EQ NEQ LT LTE GT GTE NullSafeEQ NullSafeNEQ Add Sub Mul Div IntDiv Mod Pow BitwiseAnd BitwiseOr: this expression
 Dot Slice Filter WithinGroup Extract Escape RegexpLike SimilarTo StartsWith JSONExtract JSONExtractScalar: this expression
 Null CurrentDate CurrentTimestamp CurrentUser:
@@ -91,7 +91,7 @@ all and any array as asc at between by case cast conflict cube current_date curr
 else end escape except exclude exists extract false fetch filter first for from group grouping having if ignore ilike in include insert
 intersect interval into is isnull join lambda last lateral like limit materialized name not notnull null nulls offset on only or order
 ordinality partition pivot pivot_longer pivot_wider position qualify recursive rename replace respect returning rollup row rows sample
-select set sets similar some substring summarize table then time to trim true try_cast union unnest unpivot update using value values
+select set sets similar some substring summarize table then time to trim true try_cast union unknown unnest unpivot update using value values
 when where window with within zone
 """
 _LEVELS = (
@@ -100,6 +100,7 @@ _LEVELS = (
     "Bracket",
 )
 _PRECEDENCE = {name: level for level, names in enumerate(_LEVELS) for name in names.split()}
+_POSTFIXES = (TokenType.DCOLON, TokenType.DOT, TokenType.L_BRACKET, TokenType.ARROW, TokenType.DARROW)
 _SPECIAL_CALLS = ("CAST", "TRY_CAST", "EXTRACT", "SUBSTRING", "TRIM", "POSITION")
 
 
@@ -146,6 +147,11 @@ class _Parser(DuckDBParser):
     def _warn_unsupported(self) -> None:
         raise refusal("this statement")
 
+    def _parse_star_ops(self) -> Any:
+        if self._match_text_seq("COLUMNS", advance=False):
+            raise refusal("*COLUMNS")
+        return super()._parse_star_ops()
+
     def _parse_in(self, this: Any, alias: bool = False) -> Any:
         # A NULL in a list is no match, unlike one between parentheses.
         if self._match(TokenType.L_BRACKET, advance=False):
@@ -164,7 +170,7 @@ def parse_duckdb(text: str) -> exp.Expr:
     """Parse one query or change of rows.  Raises SqlSyntaxError, FeatureNotSupportedError, StatementTooComplexError, RecursionError."""
     dialect = _VerbatimDuckDB()
     try:
-        tokens, parser = dialect.tokenize(text), _Parser(dialect=dialect)
+        tokens, parser = _with_wrapped_literals(dialect.tokenize(text)), _Parser(dialect=dialect)
         if any(token.token_type is TokenType.SEMICOLON for token in tokens):
             raise refusal("a semicolon within a statement")
         parser.retreats_left = RETREATS_PER_TOKEN_MAX * len(tokens)
@@ -176,11 +182,29 @@ def parse_duckdb(text: str) -> exp.Expr:
     _check_syntax(text)
     if tree is None:
         raise SqlSyntaxError("syntax error at end of input")
+    for select in list(tree.find_all(exp.Select)):
+        # If FROM comes first, its first table has the joins.
+        if (source := select.args.get("from_")) and (joins := source.this.args.pop("joins", None)):
+            select.set("joins", [*joins, *(select.args.get("joins") or ())])
     nodes = list(tree.walk())
     for node in nodes:
         _check_node(node)
     _check_tokens(text, tokens, nodes)
     return tree
+
+
+def _with_wrapped_literals(tokens: Sequence[Token]) -> list[Token]:
+    """Put the typed literal of `DATE '…'::text` in parentheses, because sqlglot would apply the operator to the string."""
+    found: list[Token] = []
+    for token in tokens:
+        if token.token_type in _POSTFIXES and len(found) > 2 and found[-1].token_type is TokenType.STRING:
+            word, type_, text = found[-3:]
+            if type_.token_type in _Parser.TYPE_TOKENS:
+                found[-2:] = Token(TokenType.L_PAREN, "(", start=type_.start), type_, text, Token(TokenType.R_PAREN, ")", end=text.end)
+            elif type_.token_type is TokenType.R_PAREN or word.token_type is TokenType.TIME:
+                raise refusal("an operator after a typed literal without parentheses")
+        found.append(token)
+    return found
 
 
 @cache
@@ -223,6 +247,8 @@ def _check_tokens(text: str, tokens: Sequence[Token], nodes: Sequence[exp.Expr])
     kept = [argument for node in nodes for argument in node.args.values() if isinstance(argument, str)]
     types = [_WRITTEN.get(node) or "" for node in nodes if isinstance(node, exp.DataType)]
     left, keywords = Counter(_words(" ".join(kept + types))), set(_words(_KEYWORDS))
+    if sum(token.token_type is TokenType.PLUS for token in tokens) != sum(isinstance(node, exp.Add) for node in nodes):
+        raise refusal("a unary +")
     for token in tokens:
         # sqlglot reads 0x1F as 0 AS x1F.
         if token.token_type is TokenType.NUMBER and re.match(r"[\d_.]*[a-df-z]", text[token.start : token.end + 2], re.IGNORECASE):

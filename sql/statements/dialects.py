@@ -14,7 +14,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from dsdb.sql.bind.duckdb_dialect.reshaping import NEW_PIVOT_VALUE
-from dsdb.sql.bind.duckdb_dialect.scope import Answer, Question, QuestionError
+from dsdb.sql.bind.duckdb_dialect.scope import Answer, Question, QuestionError, Wanted
 from dsdb.sql.bind.duckdb_dialect.statements import Translator
 from dsdb.sql.bind.duckdb_dialect.values import duckdb_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
@@ -144,7 +144,7 @@ class DialectRunner:
 
     async def _answer(self, session: SessionState, question: Question, parameters: Sequence[Parameter]) -> Answer:
         statement = await self._parsed(question.sql, len(parameters))
-        if question.wants_rows:
+        if question.wanted is Wanted.ROWS:
             result = await self._executor.run(session, statement, parameters, is_counted=False)
             batches = [] if result.batches is None else [batch async for batch in result.batches]
             return [
@@ -152,4 +152,6 @@ class DialectRunner:
             ]
         types = [TEXT if each.type.is_unknown else each.type for each in parameters]
         described = await self._executor.describe(session, replace(exact(statement), text=COLUMNS_ONLY + statement.text), types)
+        if question.wanted is Wanted.ORIGINS:
+            return [(str(column.relation), str(column.attribute)) for column in described.columns or ()]
         return [(column.name, duckdb_type(column.type)) for column in described.columns or ()]

@@ -51,7 +51,7 @@ def follows_dialect(statement: str) -> bool:
     words = masked(statement)
     if REPLACED_TABLE.match(words):
         return True
-    if not _HEAD.match(words) or _CATALOG.search(words):
+    if not _HEAD.match(words) or (_CATALOG.search(words) and not _OF_DUCKDB.search(words)):
         return False
     if (values := _VALUES.match(words)) and not _CONSTANTS.sub("", words[values.end() :]):
         return False

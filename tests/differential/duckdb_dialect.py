@@ -80,12 +80,14 @@ _BRANCHES = {
         abs(<decimal>); <number>::decimal(18, 2); coalesce(<decimal>, <int>); if(<bool>, <int>, <decimal>); trunc(<decimal>)""",
     "double": """<number> / <number>; <number> / <number>; <double> // <number>; <double> + <number>; <number> ** 2;
         round(<double>, <digits>); ceil(<int>); greatest(<double>, <number>); epoch(<stamp>); epoch(<span>); TRY_CAST(<text> AS double);
-        list_avg(<list>)""",
+        list_avg(<list>);
+        <double> % <int>""",
     "text": r"""<any>::text; <text> || <any>; concat(<any>, <any>); concat_ws(<text>, <any>, <text>); <text>[<small>:<small>];
         <text>[<small>]; split_part(<text>, <text>, <small>); regexp_extract(<text>, <pattern>); regexp_extract(<text>, <pattern>, 1);
         dayname(<date>); regexp_replace(<text>, <pattern>, '[\1\0]', 'g'); regexp_replace(<text>, <pattern>, '');
         array_to_string(<list>, '-'); strftime(<stamp>, '%a %-d%m %B %y %I%p %j %V at %S.%g'); format('{}:{}', <any>, <text>);
-        split(<text>, <text>)::text; string_split_regex(<text>, <pattern>)::text; CASE <int> WHEN <number> THEN <text> ELSE 'z' END""",
+        split(<text>, <text>)::text; regexp_extract_all(<text>, <pattern>, 1)::text; typeof(<any>);
+        string_split_regex(<text>, <pattern>)::text; CASE <int> WHEN <number> THEN <text> ELSE 'z' END""",
     "date": "<date> + <small>; <stamp>::date; time_bucket(INTERVAL 5 <part>, <date>); TRY_CAST(<text> AS date)",
     "stamp": """<stamp> + <span>; <stamp> - <span>; date_trunc('<field>', <stamp>); time_bucket(INTERVAL 7 <part>, <stamp>);
         strptime(strftime(<stamp>, '%d/%m/%Y %H'), '%d/%m/%Y %H')""",
@@ -96,7 +98,7 @@ _BRANCHES = {
         <text> NOT ILIKE <text>; <text> ~ <pattern>; <text> SIMILAR TO <pattern>; <number> IN (SELECT i FROM u);
         <int> > ALL (SELECT g FROM u WHERE u.i > t.i); <int> = ANY(<list>); <number>::boolean""",
     "list": """<list>[<small>:<small>]; <list> || <list>; [e + <int> FOR e IN <list> IF e > 0]; range(<small>, <small>, 3);
-        apply(<list>, lambda e, p: p)""",
+        list_apply(<list>, lambda e, p: p)""",
 }
 _SYMBOLS = {
     **dict.fromkeys(("T", "I", "BIGINT", "INTEGER", "TINYINT"), "int"),

@@ -88,9 +88,9 @@ def _window(node: exp.Expr, scope: Scope) -> str:
     return f" OVER ({sql})"
 
 
-def call(node: exp.Expr, scope: Scope, conditions: Sequence[str] = ()) -> Value:
-    """Translate a call.  conditions: for the rows of an aggregate, besides its FILTER."""
-    clauses = _Clauses(conditions=list(conditions))
+def call(node: exp.Expr, scope: Scope) -> Value:
+    """Translate a call."""
+    clauses = _Clauses(conditions=list(scope.cell))
     if isinstance(node, exp.Window):
         clauses.over, node = _window(node, scope), node.this
     rows = replace(scope, grouped=None)
@@ -110,7 +110,7 @@ def call(node: exp.Expr, scope: Scope, conditions: Sequence[str] = ()) -> Value:
         return _quantiles(name, rows.value(nodes[0]), list(map(rows.value, nodes[1].expressions)), clauses)
     if name in AGGREGATES or name in _QUANTILES:
         return _aggregate(name, list(map(rows.value, nodes)), clauses)
-    if clauses != _Clauses():
+    if clauses != _Clauses(conditions=list(scope.cell)):
         raise refusal(f"{name.replace('/', ' with ')} as an aggregate or a window function")
     return _scalar(name, nodes, scope)
 
@@ -180,6 +180,9 @@ def _scalar(name: str, nodes: Sequence[exp.Expr], scope: Scope) -> Value:
     if name in _MAPS + _FILTERS and len(nodes) == 2 and isinstance(function := nodes[1], exp.Lambda):
         result, kept = (function.this, None) if name in _MAPS else (None, function.this)
         return comprehension(nodes[0], function.expressions, result, kept, scope)
+    if name == "array" and len(nodes) == 1 and isinstance(nodes[0], exp.Query):
+        rows = scope.value(nodes[0])
+        return filled("ARRAY{0}", list_of(rows.type), rows)
     values = list(map(scope.value, nodes))
     if name in ("grouping", "grouping_id"):
         return Value(f"(grouping({listed(values)})::bigint)", "BIGINT", Has.AGGREGATE)

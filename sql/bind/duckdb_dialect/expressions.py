@@ -97,7 +97,7 @@ def _parameter(node: exp.Placeholder, scope: Scope) -> Value:
     types = scope.translation.parameters
     if not node.name.isdecimal() or not 0 < int(node.name[:9]) <= len(types):
         raise UndefinedParameterError(f"there is no parameter ${node.name}")
-    value = Value(f"${node.name}", types[int(node.name) - 1])
+    value = Value(f"${node.name}", types[int(node.name) - 1], is_argument=scope.translation.is_stored)
     # psycopg sends an integer in the smallest type that holds it.
     return cast(value, "INTEGER") if value.type == "SMALLINT" else value
 
@@ -264,7 +264,7 @@ _RULES: dict[type, Callable[[Any, Scope], Value]] = {
     exp.Is: _is,
     exp.In: _in,
     exp.Between: lambda node, scope: filled("{0} BETWEEN {1} AND {2}", "BOOLEAN", *comparable(_parts(node, scope, "this", "low", "high"))),
-    exp.Subquery: lambda node, scope: _subquery(node, scope)[1],
+    **dict.fromkeys((exp.Subquery, exp.Select), lambda node, scope: _subquery(node, scope)[1]),
     exp.Exists: lambda node, scope: filled("EXISTS {0}", "BOOLEAN", _subquery(node.this, scope)[1]),
     exp.Array: _array,
     exp.Bracket: _subscript,

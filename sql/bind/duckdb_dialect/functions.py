@@ -26,6 +26,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     own_type,
     scale_of,
     settled,
+    shown_type,
     string,
     unified,
 )
@@ -98,6 +99,12 @@ def _arithmetic(sign: str, left: Value, right: Value) -> Value:
     if not {left.kind, right.kind}.issubset(NUMBERS + UNTYPED):
         return applied(sign, left, right)
     type_ = common_type([left.type, right.type])
+    if {left.type, right.type} == {"SMALLINT", "INTEGER"} and any(
+        each.literal and abs(int(each.literal)) < 2**15 for each in (left, right)
+    ):
+        type_ = "SMALLINT"
+    if type_ == "VARCHAR":
+        raise refusal(f"{sign} of parameters without a cast")
     if sign == "/" or (sign == "//" and type_ not in INTEGERS):
         return _quotient(left, right, "FLOAT" if type_ == "FLOAT" else "DOUBLE", allows_zero=sign == "/")
     if type_.startswith("DECIMAL"):
@@ -106,6 +113,8 @@ def _arithmetic(sign: str, left: Value, right: Value) -> Value:
         if first is not None and second is not None:
             type_ = f"DECIMAL(*,{first + second if sign == '*' else max(first, second)})"
         return filled(f"{{0}} {sign} {{1}}", type_, left, right)
+    if sign == "%" and left.type == "DOUBLE" and right.type in INTEGERS:
+        return filled("trunc({0})::bigint % {1} + ({0} - trunc({0}))", type_, left, right)
     if sign == "%" and type_ in ("FLOAT", "DOUBLE"):
         raise refusal(f"% of {type_}")
     template = f"{{0}} {sign[0]} {{1}}" if (sign, type_) != ("//", "HUGEINT") else "div({0}, {1})::numeric(38,0)"
@@ -317,6 +326,13 @@ def _regexp_replace(text: Value, pattern: Value, replacement: Value, options: Va
     return filled("regexp_replace({0}, {1}, {2}, {3})", "VARCHAR", *values)
 
 
+def _regexp_extract_all(text: Value, pattern: Value, group: Value | None = None) -> Value:
+    number = 0 if group is None else _integer(group, "a group")
+    rows = f"SELECT item[{number + 1}] FROM regexp_matches({{0}}, {{1}}, 'g') WITH ORDINALITY items(item, place) ORDER BY place"
+    whole = string(f"({_repeated_pattern(pattern).literal})")
+    return filled(f"CASE WHEN {{0}} IS NOT NULL THEN ARRAY({rows}) END", "VARCHAR[]", argument(text, "VARCHAR"), whole)
+
+
 def _regexp_split(text: Value, pattern: Value) -> Value:
     if "^" in _PATTERN_PART.findall(pattern.sql):
         raise refusal("^ in a separator")
@@ -419,9 +435,9 @@ def _strftime(value: Value, format_: Value) -> Value:
 
 def _strptime(text: Value, format_: Value) -> Value:
     """Rewrite the text to the ISO format, whose cast checks the fields."""
-    parts = _format_parts(format_, list(_NUMERIC_FIELDS))
-    fields = [part for part in parts if part in _NUMERIC_FIELDS]
-    digits = {**dict.fromkeys(fields, "([0-9]{1,2})"), "%Y": "([0-9]{4})"}
+    digits = {**dict.fromkeys(_NUMERIC_FIELDS, "([0-9]{1,2})"), "%Y": "([0-9]{4})", "%b": "([A-Za-z]{3})", "%B": "([A-Za-z]{3,9})"}
+    parts = _format_parts(format_, list(digits))
+    fields = ["%m" if part in ("%b", "%B") else part for part in parts if part in digits]
     pattern = "".join([digits.get(part) or re.escape(part) for part in parts])
     defaults = zip(_NUMERIC_FIELDS, ("1900", "01", "01", "00", "00", "00"))
     iso = "{}-{}-{} {}:{}:{}".format(*[f"\\{fields.index(field) + 1}" if field in fields else default for field, default in defaults])
@@ -436,8 +452,8 @@ def interval(unit: str, count: Value) -> Value:
     name = _part(string(unit), [*_MONTHS, *_SECONDS, "microsecond"])
     if count.literal is not None and name != "quarter":
         return cast(string(f"{count.literal} {name}"), "INTERVAL")
-    if count.literal is not None and not count.literal.isdigit():
-        raise refusal("this number of quarters")
+    if count.literal is not None:
+        return cast(string(f"{3 * int(count.literal[:18])} months" if count.literal.isdecimal() else "quarters"), "INTERVAL")
     return applied("*", cast(string("3 months" if name == "quarter" else f"1 {name}"), "INTERVAL"), argument(count, "BIGINT"))
 
 
@@ -457,6 +473,9 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     "mod": partial(_arithmetic, "%"),
     "round": _round,
     "ifnull": lambda value, other: _choice("coalesce", value, other),
+    "typeof": lambda value: filled(
+        "CASE WHEN {0} IS NULL THEN {1} ELSE {1} END", "VARCHAR", value, string(shown_type(settled(value).type))
+    ),
     "nullif": _nullif,
     "||": _joined,
     "format": partial(_format, r"\{\}"),
@@ -466,6 +485,7 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     "regexp_matches": partial(_matches, "%s"),
     "regexp_full_match": partial(_matches, "^(?:%s)$"),
     "regexp_extract": _regexp_extract,
+    "regexp_extract_all": _regexp_extract_all,
     "regexp_replace": _regexp_replace,
     "json_extract_string": _json_text,
     "date": lambda value: cast(value, "DATE"),

@@ -7,9 +7,8 @@ from dataclasses import replace
 from sqlglot import exp
 
 from dsdb.sql.bind.duckdb_dialect.calls import condition
-from dsdb.sql.bind.duckdb_dialect.functions import called
-from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, matching, only
-from dsdb.sql.bind.duckdb_dialect.values import Value, settled, string
+from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, Wanted, matching, only
+from dsdb.sql.bind.duckdb_dialect.values import Value, settled
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.parse.duckdb_parser import output_name, refusal
 from dsdb.sql.text.names import quoted_text
@@ -23,6 +22,10 @@ def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:
         inner = node if isinstance(node, exp.Subquery) else without_parentheses(inner)
         if _is_star(inner) and not alias:
             found += _star(inner, scope)
+        elif isinstance(inner, exp.Like | exp.ILike | exp.SimilarTo) and _is_star(inner.this) and not alias:
+            test = inner.copy()
+            test.set("this", exp.column("name"))
+            found += _with_names(_star(inner.this, scope), "name", test, scope)
         elif (columns := expanded(inner, scope)) is not None:
             if re.search(r"\\(?!0)", alias):
                 raise refusal("a group of a pattern in an alias")
@@ -56,6 +59,8 @@ def _star(node: exp.Expr, scope: Scope) -> list[Column]:
     for name in star.args.get("except_") or ():
         excluded = matching(columns, name.name, name.text("table"))
         only(excluded[:1], name.name)
+        if name.text("table") and not table and any(each.is_hidden and each.name.lower() == name.name.lower() for each in scope.columns):
+            raise refusal("EXCLUDE of one side of USING")
         changed.update(dict.fromkeys(excluded))
     for item in star.args.get("replace") or ():
         changed[only(matching(columns, item.alias), item.alias)] = Column(item.alias, settled(scope.value(item.this)))
@@ -83,16 +88,20 @@ def expanded(node: exp.Expr, scope: Scope) -> list[Column] | None:
 def _chosen(node: exp.Expr, scope: Scope) -> list[Column]:
     if _is_star(node):
         return _star(node, scope)
-    columns, name = _star(exp.Star(), scope), Value("name", "VARCHAR")
+    columns = _star(exp.Star(), scope)
     if isinstance(node, exp.Array) and all(each.is_string for each in node.expressions):
         named = [only(matching(columns, each.name), each.name) for each in node.expressions]
         return [each for each in columns if each in named]
     if isinstance(node, exp.Lambda):
-        test = condition(node.this, Scope(scope.translation, columns=[Column(node.expressions[0].name, name)]))
-    elif node.is_string:
-        test = called("regexp_matches", name, string(node.name))
-    else:
-        raise refusal("this form of COLUMNS")
+        return _with_names(columns, node.expressions[0].name, node.this, scope)
+    if node.is_string:
+        return _with_names(columns, "name", exp.RegexpLike(this=exp.column("name"), expression=node.copy()), scope)
+    raise refusal("this form of COLUMNS")
+
+
+def _with_names(columns: Sequence[Column], variable: str, node: exp.Expr, scope: Scope) -> list[Column]:
+    """Return the columns whose names meet a condition."""
+    test = condition(node, Scope(scope.translation, columns=[Column(variable, Value("name", "VARCHAR"))]))
     names = ", ".join([f"({quoted_text(each.name)})" for each in columns])
-    chosen = scope.translation.ask(f"SELECT name FROM (VALUES {names}) names(name) WHERE {test.sql} ORDER BY 1", wants_rows=True)
+    chosen = scope.translation.ask(f"SELECT name FROM (VALUES {names}) names(name) WHERE {test.sql} ORDER BY 1", Wanted.ROWS)
     return [each for each in columns if (each.name,) in chosen]

@@ -9,7 +9,7 @@ from dsdb.sql.bind.duckdb_dialect.calls import condition, direction
 from dsdb.sql.bind.duckdb_dialect.outputs import expanded, outputs_of, without_parentheses
 from dsdb.sql.bind.duckdb_dialect.reshaping import described, reshaped, summarized
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, matching, only, renamed, select
-from dsdb.sql.bind.duckdb_dialect.sources import joined, source_of, table_name
+from dsdb.sql.bind.duckdb_dialect.sources import joined, source_of
 from dsdb.sql.bind.duckdb_dialect.values import NULL, SQL_CHARS_MAX, Has, Value, cast, common_type, listed, settled, unified
 from dsdb.sql.errors import InvalidColumnReferenceError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.duckdb_parser import construct_name, refusal
@@ -80,8 +80,7 @@ def _body(node: exp.Expr, scope: Scope) -> Query:
         case exp.Summarize():
             return summarized(source_of(node.this, scope), scope)
         case exp.Describe():
-            is_table = isinstance(node.this, exp.Table) and isinstance(node.this.this, exp.Identifier)
-            return described(source_of(node.this, scope), table_name(node.this) if is_table else None, scope)
+            return described(source_of(node.this, scope), scope)
     raise refusal(f"{construct_name(node)} in the place of a query")
 
 
@@ -227,5 +226,7 @@ def _limits(node: exp.Expr, scope: Scope) -> str:
     for name in ("limit", "offset"):
         if clause := node.args.get(name):
             count = clause.args.get("count" if isinstance(clause, exp.Fetch) else "expression")
+            if isinstance(count, exp.Var) and count.name.upper() == "ALL":
+                continue
             sql += f" {name.upper()} {cast(scope.value(count), 'BIGINT').sql if count else 1}"
     return sql

@@ -2,15 +2,28 @@
 
 import math
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import product
 
 from sqlglot import exp
 
-from dsdb.sql.bind.duckdb_dialect.calls import call
 from dsdb.sql.bind.duckdb_dialect.expressions import compared
 from dsdb.sql.bind.duckdb_dialect.outputs import outputs_of
-from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, renamed, select
-from dsdb.sql.bind.duckdb_dialect.values import MOMENTS, NULL, NUMBERS, Value, cast, filled, listed, own_type, settled, string, unified
+from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, Wanted, renamed, select
+from dsdb.sql.bind.duckdb_dialect.values import (
+    MOMENTS,
+    NULL,
+    NUMBERS,
+    Value,
+    cast,
+    filled,
+    listed,
+    own_type,
+    settled,
+    shown_type,
+    string,
+    unified,
+)
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.parse.duckdb_parser import output_name, refusal
 from dsdb.sql.text.names import quoted_text
@@ -36,7 +49,7 @@ def _pivot(node: exp.Expr, source: Source, scope: Scope) -> Query:
     cells = []
     for *chosen, aggregate in product(*cases, aggregates):
         suffix = [aggregate.alias or output_name(aggregate)] if aggregate.alias or len(aggregates) > 1 else []
-        value = call(aggregate.unalias(), scope, [each.value.sql for each in chosen])
+        value = replace(scope, cell=[each.value.sql for each in chosen]).value(aggregate.unalias())
         cells.append(Column("_".join([each.name for each in chosen] + suffix), value))
     group = node.args.get("group")
     groups = outputs_of(group.expressions, scope) if group else [each for each in source.columns if each not in scope.used]
@@ -63,9 +76,8 @@ def _found_cases(key: exp.Expr, source: Source, scope: Scope, guards: list[str])
     if scope.translation.is_stored:
         raise refusal("PIVOT without IN in a view or in PREPARE")
     text = cast(scope.value(key), "VARCHAR")
-    head = f"WITH RECURSIVE {', '.join(scope.definitions)} " if scope.definitions else ""
-    query = f"{head}SELECT DISTINCT {text.sql} FROM {source.sql} WHERE {text.sql} IS NOT NULL ORDER BY 1 LIMIT {PIVOT_COLUMNS_MAX + 1}"
-    names = sorted(name for (name,) in scope.translation.ask(query, wants_rows=True))
+    query = f"SELECT DISTINCT {text.sql} FROM {source.sql} WHERE {text.sql} IS NOT NULL ORDER BY 1 LIMIT {PIVOT_COLUMNS_MAX + 1}"
+    names = sorted(name for (name,) in scope.translation.ask(scope.alone(query), Wanted.ROWS))
     other = f"min({text.sql}) FILTER (WHERE {text.sql} NOT IN ({', '.join(map(quoted_text, names))}))"
     guards.append(f"coalesce(('{NEW_PIVOT_VALUE}' || {other})::int, 0) = 0")
     if "" in names:
@@ -95,10 +107,7 @@ def _unpivot(node: exp.Expr, source: Source, scope: Scope) -> Query:
 
 
 def _heading(column: Column) -> list[Column]:
-    type_ = column.value.type
-    if "*" in type_ or type_.startswith("NULL"):
-        raise refusal(f'describing "{column.name}" without a cast')
-    name = type_.replace("TIMESTAMPTZ", "TIMESTAMP WITH TIME ZONE") if type_.isupper() else own_type(type_)
+    name = shown_type(column.value.type)
     return [Column("column_name", settled(string(column.name))), Column("column_type", settled(string(name)))]
 
 
@@ -108,19 +117,17 @@ def _in_order(rows: Sequence[Query], scope: Scope, head: str = "") -> Query:
     return select(source.columns[1:], f"FROM {source.sql} ORDER BY place")
 
 
-def described(source: Source, table: str | None, scope: Scope) -> Query:
-    """Translate DESCRIBE.  table: its name, unless the source is a query."""
-    facts: dict[str, Sequence[str]] = {}
-    if table is not None:
-        query = f"""SELECT attname::text, CASE WHEN attnotnull THEN 'NO' ELSE 'YES' END,
-            coalesce((SELECT min(CASE contype WHEN 'p' THEN 'PRI' WHEN 'u' THEN 'UNI' END) FROM pg_catalog.pg_constraint
-                WHERE conrelid = attrelid AND attnum = ANY (conkey)), ''),
-            coalesce((SELECT pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef WHERE adrelid = attrelid AND adnum = attnum), '')
-            FROM pg_catalog.pg_attribute WHERE attrelid = to_regclass({quoted_text(table)}) ORDER BY attnum"""
-        facts = {name: others for name, *others in scope.translation.ask(query, wants_rows=True)}
-    rows = []
-    for column in source.columns:
-        null, key, default = facts.get(column.name, ("YES", "", ""))
+def described(source: Source, scope: Scope) -> Query:
+    """Translate DESCRIBE."""
+    origins = scope.translation.ask(scope.alone(f"SELECT * FROM {source.sql}"), Wanted.ORIGINS)
+    query = f"""SELECT attrelid::text, attnum::text, CASE WHEN attnotnull THEN 'NO' ELSE 'YES' END,
+        coalesce((SELECT min(CASE contype WHEN 'p' THEN 'PRI' WHEN 'u' THEN 'UNI' END) FROM pg_catalog.pg_constraint
+            WHERE conrelid = attrelid AND attnum = ANY (conkey)), ''),
+        coalesce((SELECT pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef WHERE adrelid = attrelid AND adnum = attnum), '')
+        FROM pg_catalog.pg_attribute WHERE attrelid IN ({", ".join(sorted({table for table, _ in origins}))}) ORDER BY 1, 2"""
+    facts, rows = {row[:2]: row[2:] for row in scope.translation.ask(query, Wanted.ROWS)}, []
+    for column, origin in zip(source.columns, origins):
+        null, key, default = facts.get(origin, ("YES", "", ""))
         texts = {"null": null, "key": key, "default": default.removesuffix("::text"), "extra": ""}
         rows.append(
             select(_heading(column) + [Column(name, cast(string(text) if text else NULL, "VARCHAR")) for name, text in texts.items()], "")

@@ -1,5 +1,6 @@
 """The names that an expression can see, and the facts that a translation asks the database for.  Names match in any letter case."""
 
+import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
@@ -14,11 +15,19 @@ from dsdb.sql.text.names import quoted_name
 Answer: TypeAlias = Sequence[tuple[str, ...]]
 
 
+class Wanted(enum.Enum):
+    """What to find out about a query."""
+
+    COLUMNS = "the name and the type of each column"
+    ORIGINS = "for each column, the oid of its table and its number there"
+    ROWS = "its rows, as texts"
+
+
 class Question(NamedTuple):
-    """Asks for the rows of a query of texts, or else for the name and the type of each of its columns."""
+    """Asks the database about a query."""
 
     sql: str
-    wants_rows: bool = False
+    wanted: Wanted
 
 
 class QuestionError(Exception):
@@ -67,9 +76,9 @@ class Translation:
     aliases: set[str] = field(default_factory=set)
     volatile_calls: int = 0
 
-    def ask(self, sql: str, *, wants_rows: bool = False) -> Answer:
+    def ask(self, sql: str, wanted: Wanted = Wanted.COLUMNS) -> Answer:
         """Return the answer to a question.  Raises QuestionError."""
-        if (question := Question(sql, wants_rows)) not in self.answers:
+        if (question := Question(sql, wanted)) not in self.answers:
             raise QuestionError(question)
         return self.answers[question]
 
@@ -99,6 +108,8 @@ class Scope:
     """In HAVING, outside of aggregates: the keys of GROUP BY.  An alias hides all other columns there."""
     expanded: Value | None = None
     """The column that COLUMNS(…) stands for at present."""
+    cell: Sequence[str] = ()
+    """In PIVOT: the conditions for the rows of aggregates."""
     used: list[Column] = field(default_factory=list)
     """The columns that expressions have named."""
     depth: int = 0
@@ -106,6 +117,10 @@ class Scope:
     def inner(self, columns: Sequence[Column] = ()) -> "Scope":
         """Return a scope within this one."""
         return Scope(self.translation, self, columns, tables=dict(self.tables), definitions=self.definitions, depth=self.depth + 1)
+
+    def alone(self, sql: str) -> str:
+        """Return a query with the WITH that it needs to run by itself."""
+        return f"WITH RECURSIVE {', '.join(self.definitions)} {sql}" if self.definitions else sql
 
     def value(self, node: exp.Expr) -> Value:
         """Translate an expression."""

@@ -62,6 +62,7 @@ exp cbrt sin cos tan asin acos atan sinh cosh tanh degrees radians (DOUBLE) DOUB
 atan2 (DOUBLE DOUBLE) DOUBLE = atan2({0}, {1})
 pi random () DOUBLE = {name}()
 gcd lcm (BIGINT BIGINT) BIGINT = {name}({0}, {1})
+factorial (INT) HUGEINT = factorial({0})::numeric(38,0)
 isnan (DOUBLE) BOOLEAN = {0} = 'nan'
 isinf (DOUBLE) BOOLEAN = abs({0}) = 'inf'
 isfinite (DOUBLE) BOOLEAN = abs({0}) < 'inf'
@@ -84,8 +85,7 @@ ends_with suffix (VARCHAR VARCHAR) BOOLEAN = right({0}, length({1})) = {1}
 ascii (VARCHAR) INTEGER = ascii({0})
 unicode ord (VARCHAR) INTEGER = CASE WHEN {0} = '' THEN -1 ELSE ascii({0}) END
 chr (INT) VARCHAR = chr({0})
-levenshtein (VARCHAR VARCHAR) BIGINT = levenshtein(convert_from(convert_to({0}, 'UTF8'), 'LATIN1'),
-    convert_from(convert_to({1}, 'UTF8'), 'LATIN1'))
+levenshtein (VARCHAR VARCHAR) BIGINT = levenshtein({0}, {1})
 string_split str_split split string_to_array (VARCHAR VARCHAR) VARCHAR[] =
     CASE WHEN {0} = '' OR ({1} IS NULL AND {0} IS NOT NULL) THEN ARRAY[{0}] ELSE string_to_array({0}, nullif({1}, '')) END
 substring substr (VARCHAR INT) VARCHAR = CASE WHEN {1} < 0 THEN right({0}, - {1}) ELSE substr({0}, {1}) END
@@ -107,8 +107,12 @@ list_prepend array_prepend (T T[]) T[] = array_prepend({0}, {1})
 list_concat list_cat array_concat array_cat (T[] T[]) T[] = coalesce(array_cat({0}, {1}), '{{}}')
 || (T[] T[]) T[] = CASE WHEN {0} IS NOT NULL AND {1} IS NOT NULL THEN array_cat({0}, {1}) END
 list_sort array_sort (T[]) T[] = array_sort({0})
+list_sort array_sort (T[] VARCHAR) T[] = array_sort({0}, replace(replace(lower({1}), 'desc', 'true'), 'asc', 'false')::bool, false)
 list_reverse_sort array_reverse_sort (T[]) T[] = array_sort({0}, true, false)
-list_reverse array_reverse (T[]) T[] = array_reverse({0})
+list_reverse array_reverse (T[]) T[] = coalesce(array_reverse({0}), '{{}}')
+list_first (T[]) T = {0}[1]
+list_last (T[]) T = {0}[cardinality({0})]
+list_unique array_unique (T[]) BIGINT = CASE WHEN {0} IS NOT NULL THEN (SELECT count(DISTINCT item) FROM unnest({0}) items(item)) END
 unnest (T[]) T = unnest({0})
 now get_current_timestamp transaction_timestamp () TIMESTAMPTZ = now()
 today () DATE = current_date
@@ -117,6 +121,7 @@ make_time (INT INT INT) TIME = make_time({0}, {1}, {2})
 make_timestamp (INT INT INT INT INT DOUBLE) TIMESTAMP = make_timestamp(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2}, {3}, {4}, {5})
 to_timestamp (DOUBLE) TIMESTAMPTZ = to_timestamp({0})
 last_day (TIMESTAMP) DATE = (date_trunc('month', {0}) + interval '1 month')::date - 1
+age (TIMESTAMP TIMESTAMP) INTERVAL = age({0}, {1})
 date_add (TIMESTAMP INTERVAL) TIMESTAMP = {0} + {1}
 epoch_ms (BIGINT) TIMESTAMP = timestamp '1970-01-01' + {0} / 1000 * interval '1 second' + {0} % 1000 * interval '1 millisecond'
 epoch_ms (TIMESTAMP) BIGINT = round(extract(epoch FROM {0}) * 1000)
@@ -134,7 +139,7 @@ count (ANY) BIGINT = count({distinct}{0}){over}
 count_if countif sum (BOOLEAN) HUGEINT = sum({0}::int){over}
 sum (I) HUGEINT = sum({distinct}{0}){over}
 sum (DECIMAL) DECIMAL = sum({distinct}{0}){over}
-sum (DOUBLE) DOUBLE = sum({distinct}{0}{order}){over}
+sum (DOUBLE) DOUBLE = sum({distinct}{0}){over}
 avg mean (DECIMAL) DOUBLE = (sum({distinct}{0}){over})::float8 / count({distinct}{0}){over}
 avg mean (DOUBLE) DOUBLE = avg({distinct}{0}){over}
 geomean geometric_mean (DOUBLE) DOUBLE = exp(avg(ln({0})){over})

@@ -8,7 +8,7 @@ from sqlglot import exp
 from dsdb.sql.bind.duckdb_dialect.expressions import translate_value
 from dsdb.sql.bind.duckdb_dialect.outputs import outputs_of
 from dsdb.sql.bind.duckdb_dialect.queries import converted, translate_query, where_clause, with_clause
-from dsdb.sql.bind.duckdb_dialect.scope import Answer, Column, Question, Scope, Source, Translation, matching, only, renamed, select
+from dsdb.sql.bind.duckdb_dialect.scope import Answer, Column, Question, Scope, Source, Translation, Wanted, matching, only, renamed, select
 from dsdb.sql.bind.duckdb_dialect.sources import relation, source_of, table_name
 from dsdb.sql.bind.duckdb_dialect.values import cast
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError, StatementTooComplexError
@@ -52,7 +52,7 @@ def _replacing(text: str, found: re.Match[str], translation: Translation) -> lis
     """Translate CREATE OR REPLACE TABLE.  It must not drop a table that is merely further down the search path."""
     schema, name, rest = written(text, found, "schema"), written(text, found, "name"), text[found.end() :]
     if not schema:
-        [(current,)] = translation.ask("SELECT coalesce(current_schema()::text, 'public')", wants_rows=True)
+        [(current,)] = translation.ask("SELECT coalesce(current_schema()::text, 'public')", Wanted.ROWS)
         schema = "pg_temp." if found["temporary"] else f"{quoted_name(current)}."
     create, drop = f"CREATE {found['temporary'] or ''}TABLE {schema}", f"DROP TABLE IF EXISTS {schema}{name}"
     if head_of(text) is None:

@@ -48,7 +48,7 @@ _FORMATS = {
     **dict.fromkeys(("DATE", "TIMESTAMP"), rf"{_DAY}([ T]{_TIME})?"),
     "TIMESTAMPTZ": rf"{_DAY}([ T]{_TIME}(Z|[+-][0-9][0-9](:[0-9][0-9])?)?)?",
     "TIME": _TIME,
-    "INTERVAL": r"(-?[0-9]+ ?(year|month|week|day|hour|minute|min|second|sec|millisecond|microsecond)s? ?)+",
+    "INTERVAL": r"(-?[0-9]+ ?(year|month|week|day|hour|minute|min|second|sec|millisecond|microsecond)s? ?)+|[0-9]+(:[0-5][0-9]){2}",
     "BOOLEAN": "t|f|true|false|0|1|yes|no|y|n",
     "UUID": "[0-9a-f-]{36}",
 }
@@ -88,6 +88,8 @@ class Value(NamedTuple):
     type: str
     has: Has = Has.NOTHING
     literal: str | None = None
+    is_argument: bool = False
+    """Whether it is a parameter of PREPARE."""
 
     @property
     def kind(self) -> str:
@@ -131,6 +133,13 @@ def own_type(type_: str) -> str:
     if type_.endswith("[]"):
         return own_type(type_[:-2]) + "[]"
     return type_[5:-1] if kind_of(type_) == "enum" else _STAND_INS.get(type_) or _OWN_NAMES.get(type_) or type_.replace("(*", "(38")
+
+
+def shown_type(type_: str) -> str:
+    """Return a type as DESCRIBE shows it.  Raises FeatureNotSupportedError."""
+    if "*" in type_ or type_.startswith("NULL"):
+        raise refusal("naming the type of NULL or of a computed DECIMAL without a cast")
+    return type_.replace("TIMESTAMPTZ", "TIMESTAMP WITH TIME ZONE") if type_.isupper() else own_type(type_)
 
 
 def combined(sql: str, type_: str, operands: Iterable[Value]) -> Value:
@@ -189,6 +198,8 @@ def unified(values: Sequence[Value]) -> list[Value]:
 
 def comparable(values: Sequence[Value]) -> Sequence[Value]:
     """Do the same for a comparison.  Exact numbers need no cast, which would hide a column from its indexes."""
+    if any(each.type in INTEGERS for each in values):
+        values = [cast(each, "INTEGER") if each.type == "BOOLEAN" else each for each in values]
     return values if all(each.kind in EXACT for each in values) else unified(values)
 
 
@@ -204,6 +215,10 @@ def cast(value: Value, target: str) -> Value:
         return Value(f"CAST(NULL AS {own_type(target)})", target, value.has) if value.sql == "NULL" else _through_text(value, target)
     if value.type == target:
         return value
+    if given == "UNKNOWN" and value.is_argument and wanted in EXACT:
+        # EXECUTE would round its argument, whereas DuckDB would compute in the argument's type.
+        template = "CASE WHEN {0}::numeric = {0}::numeric::{type} THEN '' ELSE 'declare a type in PREPARE for ' END || {0}::numeric"
+        return _plain(_plain(filled(template, "VARCHAR", value, type=own_type(target)), "DECIMAL"), target)
     if given == "UNKNOWN" and (wanted == "VARCHAR" or value.literal is None):
         return _plain(value, target)._replace(literal=value.literal)
     if wanted == "VARCHAR":
