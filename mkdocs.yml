@@ -66,6 +66,7 @@ nav:
       - Python API: guides/python.md
       - SQL: sql/README.md
       - Queries, writes and cursors: sql/queries.md
+      - DuckDB's dialect: sql/duckdb.md
       - Transactions and isolation: sql/transactions.md
       - Locks: sql/locks.md
       - Notifications: sql/notifications.md

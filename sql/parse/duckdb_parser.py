@@ -25,6 +25,7 @@ from sqlglot.tokens import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.trees import Fact
+from dsdb.sql.text.scanner import substituted
 
 RETREATS_PER_TOKEN_MAX = 200
 """The parser backtracks, which may take exponential time."""
@@ -91,8 +92,8 @@ all and any array as asc at between by case cast conflict cube current_date curr
 else end escape except exclude exists extract false fetch filter first for from group grouping having if ignore ilike in include insert
 intersect interval into is isnull join lambda last lateral like limit materialized name not notnull null nulls offset on only or order
 ordinality partition pivot pivot_longer pivot_wider position qualify recursive rename replace respect returning rollup row rows sample
-select set sets similar some substring summarize table then time to trim true try_cast union unknown unnest unpivot update using value values
-when where window with within zone
+select set sets similar some substring summarize table then time to trim true try_cast union unknown unnest unpivot update using value
+values when where window with within zone
 """
 _LEVELS = (
     *("JSONExtract", "Or", "And", "Not", "Is NullSafeEQ NullSafeNEQ", "EQ NEQ LT LTE GT GTE", "In Between Like ILike SimilarTo Escape"),
@@ -179,9 +180,11 @@ def parse_duckdb(text: str) -> exp.Expr:
         _check_syntax(text)
         near = error.errors[0]["highlight"] if isinstance(error, ParseError) and error.errors else text[:20]
         raise refusal(f'the syntax at or near "{near}"') from None
-    _check_syntax(text)
     if tree is None:
         raise SqlSyntaxError("syntax error at end of input")
+    # Only dsdb takes a table as a parameter.
+    tables = {f"${table.this.name}" for table in tree.find_all(exp.Table) if isinstance(table.this, exp.Placeholder)}
+    _check_syntax(substituted(re.compile(r"\$\d+"), text, lambda found: "given" if found[0] in tables else None))
     for select in list(tree.find_all(exp.Select)):
         # If FROM comes first, its first table has the joins.
         if (source := select.args.get("from_")) and (joins := source.this.args.pop("joins", None)):

@@ -123,7 +123,7 @@ def test_psycopg_follows_the_setting():
     node = Node(None)
     node.start()
     try:
-        with psycopg.connect(f"postgresql://root@{node.address}/dsdb", autocommit=True) as client:
+        with psycopg.connect(f"postgresql://root@{node.address}/defaultdb", autocommit=True) as client:
             for dialect, expected in (("postgresql", 3), ("duckdb", 3.5), ("postgresql", 3)):
                 client.execute(f"SET dialect = {dialect}")
                 for prepare in (False, False, True, True):

@@ -198,7 +198,8 @@ def _scalar(name: str, nodes: Sequence[exp.Expr], scope: Scope) -> Value:
         [(_, type_)] = scope.translation.ask(f"SELECT {own_call(name, values)}")
         value = combined(f"{quoted_name(name)}({listed(values)})", type_, values)
     scope.translation.volatile_calls += 1
-    return value._replace(has=value.has | Has.VOLATILE)
+    # The comment tells equal calls apart.
+    return Value(f"({value.sql} /* {scope.translation.volatile_calls} */)", value.type, value.has | Has.VOLATILE)
 
 
 def own_call(name: str, values: Sequence[Value]) -> str:

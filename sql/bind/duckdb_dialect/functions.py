@@ -171,6 +171,14 @@ def _nullif(value: Value, other: Value) -> Value:
     return filled("CASE WHEN {0} = {1} THEN NULL ELSE {2} END", value.type, left, right, value)
 
 
+def _contains(name: str, whole: Value, part: Value) -> Value:
+    # In DuckDB an empty list does not contain NULL, but a constant NULL makes the call NULL.
+    found = applied(name, whole, part)
+    return (
+        found if part.has or part.literal is not None else filled("CASE WHEN {0} IS NOT NULL THEN {1} END", "BOOLEAN", settled(part), found)
+    )
+
+
 def _list(*items: Value) -> Value:
     type_ = list_of(common_type([each.type for each in items]))
     return combined(f"ARRAY[{listed(unified(items))}]::{own_type(type_)}", type_, items)
@@ -470,6 +478,7 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     **dict.fromkeys(("date_diff", "datediff"), _date_diff),
     **dict.fromkeys(("list_value", "list_pack"), _list),
     **dict.fromkeys(("regexp_split_to_array", "string_split_regex", "str_split_regex"), _regexp_split),
+    **{name: partial(_contains, name) for name in ("contains", "list_contains", "list_has", "array_contains", "array_has")},
     "mod": partial(_arithmetic, "%"),
     "round": _round,
     "ifnull": lambda value, other: _choice("coalesce", value, other),

@@ -79,8 +79,11 @@ def _body(node: exp.Expr, scope: Scope) -> Query:
             return reshaped(node, source_of(node.this, scope), scope)
         case exp.Summarize():
             return summarized(source_of(node.this, scope), scope)
+        case exp.Describe() if isinstance(node.this, exp.Query):
+            source = scope.source(query := scope.query(node.this))
+            return described(node, source._replace(columns=list(map(Column, query.names, [each.value for each in source.columns]))), scope)
         case exp.Describe():
-            return described(source_of(node.this, scope), scope)
+            return described(node, source_of(node.this, scope), scope)
     raise refusal(f"{construct_name(node)} in the place of a query")
 
 
@@ -97,23 +100,39 @@ def converted(query: Query, types: Sequence[str], scope: Scope) -> Query:
 
 
 def _set_operation(node: exp.SetOperation, scope: Scope) -> Query:
-    sides = [scope.query(node.this), scope.query(node.expression)]
+    """Translate a set operation.  All queries of a chain of equal unions get their types together."""
+    nodes, first = [node.expression], node.this
+    while (
+        isinstance(node, exp.Union)
+        and isinstance(first, exp.Union)
+        and _options(first) == _options(node) - {"with_", "order", "limit", "offset"}
+    ):
+        nodes.append(first.expression)
+        first = first.this
+    sides = list(map(scope.query, [first, *reversed(nodes)]))
     if node.args.get("by_name"):
         if any(renamed(side.names) != list(side.names) for side in sides):
             raise refusal("UNION BY NAME with a repeated name")
-        left, right = map(scope.source, sides)
-        names = [*sides[0].names, *[name for name in sides[1].names if not matching(left.columns, name)]]
-        sides = [select([Column(name, _named_or_null(side, name)) for name in names], f"FROM {side.sql}") for side in (left, right)]
-    types = ["VARCHAR" if "VARCHAR" in pair else common_type(pair) for pair in zip(sides[0].types, sides[1].types)]
-    return _operation(node, converted(sides[0], types, scope), converted(sides[1], types, scope))
+        names: dict[str, str] = {}
+        for name in [name for side in sides for name in side.names]:
+            names.setdefault(name.lower(), name)
+        sources = list(map(scope.source, sides))
+        sides = [select([Column(name, _named_or_null(each, name)) for name in names.values()], f"FROM {each.sql}") for each in sources]
+    types = ["VARCHAR" if "VARCHAR" in column else common_type(column) for column in zip(*[side.types for side in sides])]
+    return _operation(node, *[converted(side, types, scope) for side in sides])
+
+
+def _options(node: exp.Expr) -> set[str]:
+    return {name for name, part in node.args.items() if part}
 
 
 def _named_or_null(source: Source, name: str) -> Value:
     return next((each.value for each in matching(source.columns, name)), settled(NULL))
 
 
-def _operation(node: exp.Expr, left: Query, right: Query) -> Query:
-    return left._replace(sql=f"({left.sql}) {node.key.upper()}{'' if node.args.get('distinct') else ' ALL'} ({right.sql})")
+def _operation(node: exp.Expr, *sides: Query) -> Query:
+    operator = f" {node.key.upper()} {'' if node.args.get('distinct') else 'ALL '}"
+    return sides[0]._replace(sql=operator.join([f"({side.sql})" for side in sides]))
 
 
 def where_clause(node: exp.Expr, scope: Scope, conditions: Sequence[str] = ()) -> str:
@@ -202,9 +221,8 @@ def _key(node: exp.Expr, outputs: Sequence[Column], scope: Scope) -> Value:
 
 
 def _reference(value: Value, outputs: Sequence[Column]) -> str:
-    """Return the position of the output that has a value, else its SQL.  Two equal volatile expressions are two values."""
-    is_volatile = Has.VOLATILE in value.has
-    places = (str(at) for at, each in enumerate(outputs, 1) if (each.value is value if is_volatile else each.value.sql == value.sql))
+    """Return the position of the output that has a value, else its SQL."""
+    places = (str(at) for at, each in enumerate(outputs, 1) if each.value.sql == value.sql)
     return next(places, value.sql)
 
 

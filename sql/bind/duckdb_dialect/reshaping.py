@@ -117,9 +117,12 @@ def _in_order(rows: Sequence[Query], scope: Scope, head: str = "") -> Query:
     return select(source.columns[1:], f"FROM {source.sql} ORDER BY place")
 
 
-def described(source: Source, scope: Scope) -> Query:
+def described(node: exp.Expr, source: Source, scope: Scope) -> Query:
     """Translate DESCRIBE."""
     origins = scope.translation.ask(scope.alone(f"SELECT * FROM {source.sql}"), Wanted.ORIGINS)
+    if node.find(exp.Group, exp.Window, exp.With, exp.Pivot):
+        # DuckDB does not trace columns through these.
+        origins = [("0", "0")] * len(origins)
     query = f"""SELECT attrelid::text, attnum::text, CASE WHEN attnotnull THEN 'NO' ELSE 'YES' END,
         coalesce((SELECT min(CASE contype WHEN 'p' THEN 'PRI' WHEN 'u' THEN 'UNI' END) FROM pg_catalog.pg_constraint
             WHERE conrelid = attrelid AND attnum = ANY (conkey)), ''),

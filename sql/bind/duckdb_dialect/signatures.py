@@ -98,7 +98,7 @@ array_slice list_slice (T[] INT INT) T[] =
     {0}[CASE WHEN {1} < 0 THEN cardinality({0}) + {1} + 1 ELSE {1} END : CASE WHEN {2} < 0 THEN cardinality({0}) + {2} + 1 ELSE {2} END]
 length len array_length (T[]) BIGINT = cardinality({0})
 contains list_contains list_has array_contains array_has (T[] T) BOOLEAN =
-    CASE WHEN {0} IS NOT NULL AND {1} IS NOT NULL THEN array_position({0}, {1}) IS NOT NULL END
+    CASE WHEN {0} = '{{}}' THEN FALSE WHEN {0} IS NOT NULL AND {1} IS NOT NULL THEN array_position({0}, {1}) IS NOT NULL END
 list_position list_indexof array_position (T[] T) INTEGER = array_position({0}, {1})
 list_has_any array_has_any (T[] T[]) BOOLEAN = {0} && {1}
 list_has_all array_has_all (T[] T[]) BOOLEAN = {0} @> array_remove({1}, NULL)
@@ -109,13 +109,13 @@ list_concat list_cat array_concat array_cat (T[] T[]) T[] = coalesce(array_cat({
 list_sort array_sort (T[]) T[] = array_sort({0})
 list_sort array_sort (T[] VARCHAR) T[] = array_sort({0}, replace(replace(lower({1}), 'desc', 'true'), 'asc', 'false')::bool, false)
 list_reverse_sort array_reverse_sort (T[]) T[] = array_sort({0}, true, false)
-list_reverse array_reverse (T[]) T[] = coalesce(array_reverse({0}), '{{}}')
+list_reverse array_reverse (T[]) T[] = array_reverse({0})
 list_first (T[]) T = {0}[1]
 list_last (T[]) T = {0}[cardinality({0})]
 list_unique array_unique (T[]) BIGINT = CASE WHEN {0} IS NOT NULL THEN (SELECT count(DISTINCT item) FROM unnest({0}) items(item)) END
 unnest (T[]) T = unnest({0})
 now get_current_timestamp transaction_timestamp () TIMESTAMPTZ = now()
-today () DATE = current_date
+today current_date () DATE = current_date
 make_date (INT INT INT) DATE = make_date(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2})
 make_time (INT INT INT) TIME = make_time({0}, {1}, {2})
 make_timestamp (INT INT INT INT INT DOUBLE) TIMESTAMP = make_timestamp(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2}, {3}, {4}, {5})

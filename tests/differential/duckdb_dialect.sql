@@ -1,0 +1,20 @@
+FROM u a FULL JOIN u b USING (g) FULL JOIN u c USING (g)
+FROM range(2) a(x), u b RIGHT JOIN u c ON false
+WITH u AS (SELECT g + 1 g FROM u) PIVOT u ON g
+PIVOT u ON g USING round(avg(i), 1)
+FROM u UNPIVOT INCLUDE NULLS (v FOR k IN (G, i AS z))
+SELECT sum(i) // 3, sum(b) % 7, sum(i) / 2, sum(n)::text, avg(n), sum(i)::text FROM t
+CREATE TABLE w (a int DEFAULT 5, b text DEFAULT 'x' UNIQUE, c bool DEFAULT true); DESCRIBE w
+INSERT INTO w VALUES (7 / 2, 1e3, DEFAULT) RETURNING *
+INSERT INTO w (b) VALUES ('1000.0') ON CONFLICT (b) DO UPDATE SET a = a / 8 + excluded.a; FROM w
+UPDATE w SET a = a / 4, c = DEFAULT WHERE a / 4 > 1; FROM w
+DELETE FROM w USING u WHERE u.i / 2 = 1.5; FROM w
+CREATE VIEW v2 AS WITH q AS (FROM u) SELECT id, w FROM t ASOF JOIN q USING (g, i); FROM v2
+PREPARE p AS SELECT $1 / 2 AS h; EXECUTE p(7)
+SELECT * NOT LIKE 'g%' FROM u
+SELECT contains(l, NULL::int), contains(l, nullif(id, id)), list_position(l, nullif(id, id)) FROM t
+SELECT DATE '2024-01-01'::text, TIMESTAMP '2024-01-01 10:00' AT TIME ZONE 'Asia/Tokyo' AT TIME ZONE 'UTC'
+DESCRIBE SELECT id AS k, id + 1, i FROM t WHERE i > 0
+DESCRIBE SELECT id FROM t GROUP BY id
+DESCRIBE SELECT 1 a, 2 a
+SELECT 1 a UNION ALL SELECT 1.5 UNION ALL SELECT 'x'
