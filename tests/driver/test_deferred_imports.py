@@ -26,6 +26,7 @@ registered = len(OVERLOADS), len(PYTHON_UDFS)
 connection.commit()
 connection.autocommit = True
 for text, expected in (
+    ("SELECT row_number() OVER () FROM notes", [(1,)]),
     ("SELECT note ~ '^f[a-z]+$' FROM notes", [(True,)]),
     ("SELECT xmlelement(NAME a)", [("<a/>",)]),
     ("SELECT relname FROM pg_class WHERE oid = 'notes'::regclass", [("notes",)]),

@@ -225,7 +225,12 @@ def _bind_ordered(node: exp.Expr, binder: Binder) -> SortKey:
     return SortKey(value, bool(node.args.get("desc")), bool(node.args.get("nulls_first")))
 
 
-@rule(exp.WithinGroup)
+def bind_clause(node: exp.Expr, binder: Binder) -> Scalar:
+    """Bind a call with OVER, FILTER, WITHIN GROUP or a treatment of NULL."""
+    rules = {"window": _bind_window, "filter": _bind_filter, "withingroup": _bind_within_group}
+    return rules.get(node.key, _bind_nulls)(node, binder)
+
+
 def _bind_within_group(node: exp.Expr, binder: Binder) -> Scalar:
     if _is_hypothetical(node):
         return binder.bind(_as_counts(node, None))
@@ -233,7 +238,6 @@ def _bind_within_group(node: exp.Expr, binder: Binder) -> Scalar:
     return binder.bind(node.this)
 
 
-@rule(exp.Filter)
 def _bind_filter(node: exp.Expr, binder: Binder) -> Scalar:
     if _is_hypothetical(node.this):
         return binder.bind(_as_counts(node.this, node.expression.this))
@@ -247,14 +251,12 @@ def _bind_filter(node: exp.Expr, binder: Binder) -> Scalar:
     return finish_aggregate(node, call.with_condition(condition), binder)
 
 
-@rule(exp.IgnoreNulls, exp.RespectNulls)
 def _bind_nulls(node: exp.Expr, binder: Binder) -> Scalar:
     if isinstance(node, exp.IgnoreNulls):
         raise FeatureNotSupportedError("IGNORE NULLS is not supported", position=position_of(node))
     return binder.bind(node.this)
 
 
-@rule(exp.Window)
 def _bind_window(node: exp.Expr, binder: Binder) -> Scalar:
     position = position_of(node)
     context = binder.context

@@ -77,7 +77,7 @@ from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
 with deferrable_imports():
-    from dsdb.sql.bind.scalars.aggregates import bind_aggregate_call, bind_user_aggregate, finish_aggregate
+    from dsdb.sql.bind.scalars.aggregates import bind_aggregate_call, bind_clause, bind_user_aggregate, finish_aggregate
     from dsdb.sql.bind.scalars.ranges import multirange_of, range_constructor
     from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
     from dsdb.sql.bind.scalars.xml import bind_xml
@@ -90,6 +90,12 @@ _CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "local
 def catalog_calls(tree: Tree) -> list[Call]:
     """Return the calls in a bound tree that read the catalogue for each row, as format_type() may.  Only the gateway can compute them."""
     return [call for call in find_nodes(tree, Call) if call.overload.reads_catalog and not is_fixed(call)]
+
+
+@rule(exp.Window, exp.Filter, exp.WithinGroup, exp.IgnoreNulls, exp.RespectNulls)
+def _bind_clause(node: exp.Expr, binder: Binder) -> Scalar:
+    # The rule stands here, because an embedded node imports the aggregates only when it first calls them.
+    return bind_clause(node, binder)
 
 
 @rule(exp.Anonymous, CatalogCall)
