@@ -24,7 +24,9 @@ REPLACED_TABLE = re.compile(
     re.IGNORECASE,
 )
 _SETS_DIALECT = re.compile(r"""(?:set|local|session|set_config\()\s*['"]?dialect\b""", re.IGNORECASE)
-_CATALOG = re.compile(r"\b(?:(?:pg_catalog|information_schema)\.|(?:from|join)\s+(?:system\.|pg_(?!temp))|pg_\w+\()", re.IGNORECASE)
+_CATALOG = re.compile(
+    r"\b(?:(?:pg_catalog|information_schema)\.|(?:from|join)\s+(?:system\.|changes\(|pg_(?!temp))|pg_\w+\()", re.IGNORECASE
+)
 _VALUES = re.compile(r'insert\s+into\s[\w\s.,"#()]+?\bvalues\s*\(', re.IGNORECASE)
 _CONSTANTS = re.compile(rf"{MASKED_STRING}|[\s\d(),.?$]+|(?<=[(,\s])-(?=\d)|\b(?:null|true|false|default)\b", re.IGNORECASE)
 _OF_DUCKDB = re.compile(

@@ -172,11 +172,8 @@ def _nullif(value: Value, other: Value) -> Value:
 
 
 def _contains(name: str, whole: Value, part: Value) -> Value:
-    # In DuckDB an empty list does not contain NULL, but a constant NULL makes the call NULL.
-    found = applied(name, whole, part)
-    return (
-        found if part.has or part.literal is not None else filled("CASE WHEN {0} IS NOT NULL THEN {1} END", "BOOLEAN", settled(part), found)
-    )
+    # In DuckDB an empty list does not contain NULL, but a NULL without a type makes the call NULL.
+    return cast(part, "BOOLEAN") if part.type == "NULL" else applied(name, whole, part)
 
 
 def _list(*items: Value) -> Value:
