@@ -132,6 +132,7 @@ def _noting_text(production: Callable[..., Any]) -> Any:
 class _Parser(DuckDBParser):
     FUNCTIONS: ClassVar[Any] = {}
     FUNCTION_PARSERS: ClassVar[Any] = {name: DuckDBParser.FUNCTION_PARSERS[name] for name in _SPECIAL_CALLS}
+    ARRAY_CONSTRUCTORS: ClassVar[Any] = {"ARRAY": exp.Array}
     ADD_JOIN_ON_TRUE = False
     retreats_left = 0
 

@@ -7,6 +7,7 @@ from dsdb.sql.errors import SqlError, SqlSyntaxError
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, Kind, masked, parts_of, statement_spans, substituted
 
 HINTED_CHARS_MAX = 16_384
+DIALECT_HINT = "If this is DuckDB's SQL, run SET dialect = 'duckdb' first."
 
 _QUERY = (
     r"(?:\(\s*+)*(?:select|from|with|values|(?:un)?pivot|pivot_wider|pivot_longer|summarize|describe|desc|insert|update|delete|merge)\b"
@@ -30,8 +31,8 @@ _CATALOG = re.compile(
 _VALUES = re.compile(r'insert\s+into\s[\w\s.,"#()]+?\bvalues\s*\(', re.IGNORECASE)
 _CONSTANTS = re.compile(rf"{MASKED_STRING}|[\s\d(),.?$]+|(?<=[(,\s])-(?=\d)|\b(?:null|true|false|default)\b", re.IGNORECASE)
 _OF_DUCKDB = re.compile(
-    r"""(?:^|\bas|;)\s*(?:from|summarize|describe)\b | \b(?:qualify|(?:un)?pivot|asof|lambda)\b | \*\s*(?:exclude|replace|rename)\b
-    | \b(?:(?:group|order)\s+by\s+all|(?:semi|anti)\s+join|(?:union|all)\s+by\s+name|or\s+replace\s+table|using\s+sample|ignore\s+nulls)\b
+    r"""(?:^|\bas)\s*(?:from|summarize|describe)\b | \b(?:qualify|(?:un)?pivot|asof|lambda)\b | \*\s*(?:exclude|replace|rename)\b
+    | \b(?:(?:group|order)\s+by\s+all|(?:semi|anti)\s+join|(?:union|all)\s+by\s+name|using\s+sample|ignore\s+nulls)\b
     | // | \*\* | \binterval\s+\d | ,\s*from\b | \bcount\(\)
     | \b(?:median|quantile\w*|arg_?m(?:ax|in)|m(?:ax|in)_by|count_if|list|list_\w+|columns|try_cast|str[fp]time|date_?diff|time_bucket
         |str(?:ing)?_split|regexp_extract|range|ifnull|len|year|month|dayname|monthname|epoch|epoch_ms|contains)\(""",
@@ -80,5 +81,7 @@ def with_numbered_parameters(statement: str) -> tuple[str, int]:
 
 def add_dialect_hint(error: SqlError, text: str) -> None:
     """Name the setting in the error of a text that looks like DuckDB's."""
-    if _OF_DUCKDB.search(masked(text[:HINTED_CHARS_MAX])):
-        error.hint = "If this is DuckDB's SQL, run SET dialect = 'duckdb' first." + (f" Otherwise: {error.hint}" if error.hint else "")
+    for words in map(str.strip, masked(text[:HINTED_CHARS_MAX]).split(";")):
+        if REPLACED_TABLE.match(words) or (_HEAD.match(words) and _OF_DUCKDB.search(words)):
+            error.hint = f"{DIALECT_HINT} {error.hint or ''}".strip()
+            return

@@ -15,6 +15,7 @@ from tests.differential.duckdb_dialect import TABLES, query_of
 
 MISREAD = (
     "SELECT 0x1F",
+    "SELECT ARRAY(SELECT 5)[1]",
     "SELECT id FROM t ORDER BY +1 DESC",
     "SELECT coalesce(*COLUMNS('g|i')) FROM u",
     "SELECT id FROM t WHERE i > 0 WHERE i < 0",

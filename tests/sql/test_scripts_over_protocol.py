@@ -14,6 +14,7 @@ from dsdb.protocol.postgres.frames import Fields, message
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.tokenizer import split_statements, tokenize
+from dsdb.sql.text.dialects import DIALECT_HINT
 from tests.node.hosts import Host, Hosts, simulate
 from tests.session.postgres_client import SYNC, Client, bind, describe, execute, parse, text
 from tests.sql.test_statement_scripts import SCRIPTS
@@ -67,6 +68,9 @@ async def shown_alone(client: Client, statement: str) -> tuple[bool, str]:
             if kind == "N":
                 notices.append(f"{parts['S'].lower()}: {parts['C']} {parts['M']}")
             else:
+                # Sessions add this hint, and the scripts run without one.
+                if hint := parts.pop("H", "").removeprefix(DIALECT_HINT).lstrip():
+                    parts["H"] = hint
                 more = [f"{word}: {parts[key]}" for key, word in (("D", "detail"), ("H", "hint")) if key in parts]
                 error = "\n".join([f"{parts['C']} {parts['M']}", *more])
     await client.ask(message(b"C", text("Ss")), SYNC)
