@@ -149,7 +149,7 @@ def _round(value: Value, places: Value | None = None) -> Value:
     number = argument(value, "DOUBLE")
     if Has.VOLATILE in value.has:
         return filled(f"round({{0}}::numeric, {digits})::float8", "DOUBLE", number)
-    there, back = "*/" if digits >= 0 else "/*"
+    there, back = ("*", "/") if digits >= 0 else ("/", "*")
     units = filled(ROUNDED, "DOUBLE", filled(f"{{0}} {there} 1e{abs(digits)}::float8", "DOUBLE", number))
     template = f"{{0}} {back} 1e{abs(digits)}::float8"
     result = filled(template if digits >= 0 else f"CASE WHEN abs({{1}}) >= 'inf' THEN 0 ELSE {template} END", "DOUBLE", units, number)
@@ -169,11 +169,6 @@ def _nullif(value: Value, other: Value) -> Value:
     if left.type == value.type:
         return filled("nullif({0}, {1})::{type}", value.type, left, right, type=own_type(value.type))
     return filled("CASE WHEN {0} = {1} THEN NULL ELSE {2} END", value.type, left, right, value)
-
-
-def _contains(name: str, whole: Value, part: Value) -> Value:
-    # In DuckDB an empty list does not contain NULL, but a NULL without a type makes the call NULL.
-    return cast(part, "BOOLEAN") if part.type == "NULL" else applied(name, whole, part)
 
 
 def _list(*items: Value) -> Value:
@@ -475,7 +470,6 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     **dict.fromkeys(("date_diff", "datediff"), _date_diff),
     **dict.fromkeys(("list_value", "list_pack"), _list),
     **dict.fromkeys(("regexp_split_to_array", "string_split_regex", "str_split_regex"), _regexp_split),
-    **{name: partial(_contains, name) for name in ("contains", "list_contains", "list_has", "array_contains", "array_has")},
     "mod": partial(_arithmetic, "%"),
     "round": _round,
     "ifnull": lambda value, other: _choice("coalesce", value, other),
