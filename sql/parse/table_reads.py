@@ -9,7 +9,7 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, parse_general
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, parse_general
 from dsdb.sql.parse.trees import find, find_all, walk
 from dsdb.sql.parse.writes import writes_in
 
@@ -117,8 +117,8 @@ def _rows_max(table: exp.Table, parameters: Sequence[object]) -> int | None:
         return None
     if not _has_only(select, "expressions", "from_", "limit", "offset", "with_", "into"):
         return None
-    limit = count_in(select.args.get("limit"), parameters)
-    offset = count_in(select.args["offset"], parameters) if select.args.get("offset") else 0
+    limit = _count_in(select.args.get("limit"), parameters)
+    offset = _count_in(select.args["offset"], parameters) if select.args.get("offset") else 0
     if limit is None or offset is None:
         return None
     return limit + offset if all(isinstance(node, _OF_ONE_ROW) for output in select.expressions for node in walk(output)) else None
@@ -128,11 +128,18 @@ def _has_only(node: exp.Expr, *parts: str) -> bool:
     return all(name in parts for name, part in node.args.items() if part)
 
 
-def count_in(clause: exp.Expr | None, parameters: Sequence[object]) -> int | None:
+def limit_of(statement: ParsedStatement, parameters: Sequence[object]) -> int | None:
+    """Return the outermost LIMIT of a SELECT, if it is known."""
+    return _count_in(statement.tree.args.get("limit"), parameters) if isinstance(statement.tree, exp.Select) else None
+
+
+def _count_in(clause: exp.Expr | None, parameters: Sequence[object]) -> int | None:
     """Return the number of rows in LIMIT, FETCH or OFFSET; None unless it is a plain integer or such a parameter."""
     if clause is None or ((options := clause.args.get("limit_options")) and not _has_only(options, "rows")):
         return None
     count = clause.args.get("count") or clause.args.get("expression")
+    while isinstance(count, exp.Paren) or (isinstance(count, exp.Cast) and count.to.this.name in ("INT", "BIGINT")):
+        count = count.this
     if isinstance(count, exp.Parameter) and count.name.isdecimal() and 0 < int(count.name) <= len(parameters):
         value = parameters[int(count.name) - 1]
         return value if type(value) is int and value >= 0 else None

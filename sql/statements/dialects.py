@@ -95,6 +95,18 @@ class DialectRunner:
                     ) from None
             raise
 
+    async def fixed_translation(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
+    ) -> ParsedStatement | None:
+        """Return the one statement that a run would execute; None if that may depend on rows, or if the run would fail."""
+        if any(word in statement.text.lower() for word in ("pivot", "summarize", "describe")):
+            return None
+        try:
+            first, *others = await self._steps(session, statement, parameters)
+        except SqlError:
+            return None
+        return None if others else first
+
     async def _run_together(self, session: SessionState, steps: Sequence[ParsedStatement], parameters: Sequence[Parameter]) -> Result:
         """Run the steps of CREATE OR REPLACE TABLE in one transaction."""
         if is_alone := session.transaction is None:

@@ -19,7 +19,7 @@ from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.ir.properties import is_grouped, window_calls
 from dsdb.sql.ir.relational import Block, Derived, Relational, Select, TableInput
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.table_reads import count_in
+from dsdb.sql.parse.table_reads import limit_of
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
@@ -29,9 +29,8 @@ from dsdb.sql.statements.planning import make_plan
 def early_limit(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> int | None:
     """Return the LIMIT of a query that is monotone in the last of its client's tables; None for other statements."""
     statement = exact(statement)
-    tree = statement.row_tree
-    limit = None if tree is None or statement.as_of else count_in(tree.args.get("limit"), [each.value for each in parameters])
-    if limit is None:
+    limit = limit_of(statement, [each.value for each in parameters])
+    if limit is None or statement.as_of:
         return None
     try:
         made = make_plan(session, statement, parameters, catalog)

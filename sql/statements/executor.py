@@ -428,7 +428,9 @@ class StatementExecutor:
 
     async def early_limit(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> int | None:
         """Return the number of rows with which a query's result is final before its last table has arrived; None if it never is."""
-        return await run_in_thread(early_limit, session, statement, parameters, await self._catalog(session))
+        is_foreign = type(statement.tree) is DialectStatement
+        own = await self._dialects.fixed_translation(session, statement, parameters) if is_foreign else statement
+        return None if own is None else await run_in_thread(early_limit, session, own, parameters, await self._catalog(session))
 
     async def _names(self, session: SessionState) -> Names:
         return names_of(await self._catalog(session), session)

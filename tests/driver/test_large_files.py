@@ -116,6 +116,14 @@ def test_a_query_waits_for_rows_that_may_change_its_answer(
     assert connection.execute("SELECT count(*) FROM t").fetchall() == [(9,)]
 
 
+def test_a_limit_ends_the_reading_in_duckdbs_dialect(connection: Connection) -> None:
+    with connection.clone() as other:
+        other.execute("SET dialect = 'duckdb'")
+        assert other.execute("FROM 'Small.csv'").fetchall() == [(1, "x"), (2, "y")]
+        assert other.execute("FROM 'p*.parquet' SELECT n LIMIT 2").fetchall() == [(0,), (1,)]
+        assert other.execute("FROM 'p*.parquet' SELECT n WHERE s LIKE '0007%' LIMIT 1").fetchall() == [(7,)]
+
+
 def test_rows_beyond_the_memory_are_joined_and_a_bad_file_writes_nothing(connection: Connection) -> None:
     with connection.clone() as small:
         small.execute("SET statement_memory = '1MB'")

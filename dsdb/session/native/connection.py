@@ -247,12 +247,11 @@ class NativeConnection(ClientConnection[ClientMessage]):
     ) -> Result | None:
         """Read a statement's tables.  Return the result of a query that has reached its LIMIT with their first rows."""
         state, executor = self._state, self.session.executor
-        tree = statements[0].row_tree if statements else None
         answer: Result | None = None
 
         async def is_enough(inputs: StatementInputs) -> bool:
             nonlocal answer
-            if tree is None or not tree.args.get("limit"):
+            if not statements or not any(word in message.sql.lower() for word in ("limit", "fetch")):
                 return False
             state.inputs = inputs
             if (limit := await executor.early_limit(state, statements[0], parameters)) is not None:
