@@ -27,6 +27,7 @@ nav:
       - Django: guides/django.md
       - SQLAlchemy: guides/sqlalchemy.md
       - Data frames: guides/data-frames.md
+      - Large results: guides/large-results.md
       - A notebook: guides/notebook.md
       - Slow queries: guides/slow-queries.md
       - Several regions: guides/regions.md

@@ -52,6 +52,7 @@ STEPS = (
     Step("tpch", "bench.tpch", 1),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("frames", "bench.frames", 4),
+    Step("dask", "bench.dask_partitions", 1),
     Step("bulk", "bench.bulk", 2),
     Step("migrations", "bench.migrations --tables 100", 8),
     Step("background", "bench.background", 15, has_goals=True),

@@ -122,7 +122,13 @@ DEFERRED_FACTORIES = {
 }
 """Deferred classes that may be passed on like functions, because their receivers only call them, or give them to `isinstance`."""
 
-OPTIONAL_ROOMS = ("dsdb.driver.aio", "dsdb.sqlalchemy", "dsdb.testing.plugin")
+OPTIONAL_ROOMS = (
+    "dsdb.driver.partitions.dask_frames",
+    "dsdb.driver.partitions.polars_frames",
+    "dsdb.driver.aio",
+    "dsdb.sqlalchemy",
+    "dsdb.testing.plugin",
+)
 """Rooms that exist for an optional library, and import it at their top.  Nobody imports them early."""
 
 ATTRIBUTES_OF_DSDB = {"__version__"}

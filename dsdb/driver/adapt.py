@@ -24,7 +24,7 @@ import uuid
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import itemgetter
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.driver.tables import is_table
 from dsdb.errors import DataError, ProgrammingError
@@ -55,6 +55,13 @@ _MICROSECOND = datetime.timedelta(microseconds=1)
 
 class TableParameterError(ProgrammingError):
     """A parameter is a table where only a value is allowed."""
+
+
+class DumpedValue(NamedTuple):
+    """A parameter that has its type and its wire value already."""
+
+    type: int
+    value: Any
 
 
 def dump_parameters(parameters: Sequence[Any]) -> tuple[bytes, list[Any]]:
@@ -193,6 +200,7 @@ def _dump_nested(value: Sequence[Any]) -> tuple[int, Any]:
 _DUMPERS: dict[type, Dumper] = {
     type(None): lambda value: (_UNKNOWN, None),
     bool: lambda value: (_BOOL, value),
+    DumpedValue: lambda value: value,
     int: _dump_int,
     float: lambda value: (_DOUBLE, value),
     str: _dump_text,

@@ -25,7 +25,7 @@ import threading
 import weakref
 from collections.abc import Callable, Sequence
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
@@ -35,6 +35,7 @@ from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.failover.restoring import held_by, restore, setting_statements, state_lost
 from dsdb.driver.frames.adbc import TO_SQL_HINT, AdbcConnection, FramesConnection
+from dsdb.driver.frames.data_frames import library
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import learn_nodes, open_wire
 from dsdb.driver.io import BLOCKING, Backoff, Io, is_overload
@@ -49,9 +50,9 @@ from dsdb.driver.outcomes import (
     lost_in_transaction,
     lost_reading,
 )
-from dsdb.driver.parameters.names import NO_PARAMETERS, Parameters
+from dsdb.driver.parameters.names import NO_PARAMETERS, Parameters, with_numbers
 from dsdb.driver.parameters.pipelines import Runs, encode_pipeline, packed
-from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
+from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Inline, Streamed
 from dsdb.driver.statement_text import has_several, may_commit
 from dsdb.driver.target import RowFactory, Target, parse_target
 from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, TransactionBlock, run_with_retries
@@ -60,6 +61,10 @@ from dsdb.driver.wire import FAIL_TRANSACTION, NoticeText, Wire, WireClosedError
 from dsdb.errors import InterfaceError, OperationalError, SessionStateLost, error_of
 from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execute, Ping, Pong, Rows, Schema, ServerMessage, encode_message
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
+
+if TYPE_CHECKING:
+    import polars
+    import pyarrow as pa
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -223,6 +228,29 @@ class Connection(ConnectionExtensions, Notifications):
         self.execute(create_function_text(function, name, replace=replace, side_effects=side_effects))
         return function
 
+    def scan_polars(self, sql: str, parameters: Parameters | None = None, *, partitions: int | None = None) -> "polars.LazyFrame":
+        """Return a lazy Polars frame of a query at the present snapshot.  The nodes apply its choice of columns and its simple filters."""
+        library("polars", "scan_polars")
+        from dsdb.driver.partitions.polars_frames import lazy_frame
+        from dsdb.driver.partitions.reading import Reader, divide
+
+        found, _, settings = divide(self, *with_numbers(sql, parameters, self._target.paramstyle), partitions)
+        return lazy_frame(Reader(Connection, self._target, settings), found)
+
+    def scan_dask(
+        self, sql: str, parameters: Parameters | None = None, *, partitions: int | None = None, send_password: bool = False
+    ) -> Any:
+        """Do the same for Dask, whose workers connect as this user.
+
+        send_password: put the password into the tasks.  Otherwise other processes need DSDB_PASSWORD, ~/.pgpass or the certificate.
+        """
+        library("dask", "scan_dask")
+        from dsdb.driver.partitions.dask_frames import dask_frame
+        from dsdb.driver.partitions.reading import Reader, divide
+
+        found, _, settings = divide(self, *with_numbers(sql, parameters, self._target.paramstyle), partitions)
+        return dask_frame(Reader(Connection, self._target, settings, sends_password=send_password), found)
+
     def clone(self, database: str | None = None) -> "Connection":
         """Open another connection to the same cluster or embedded node.  database: another database, if given."""
         self._check_open()
@@ -318,6 +346,25 @@ class Connection(ConnectionExtensions, Notifications):
                 self._abandon_after(error)
                 raise
             return answer
+
+    def divide_query(self, sql: str, parameters: Sequence[Any], count: int | None) -> "tuple[list[bytes], pa.Schema]":
+        """Return the partitions of a query, and its schema."""
+        from dsdb.driver.partitions.reading import divide
+
+        found, schema, _ = divide(self, sql, parameters, count)
+        return [msgspec.msgpack.encode(each) for each in found], schema
+
+    def open_partition(self, partition: bytes) -> Inline | Streamed:
+        """Begin to read a partition."""
+        from dsdb.driver.partitions.reading import read_partition
+
+        with self._lock:
+            # It begins no transaction, which the loss of this node would fail.
+            before, self._autocommit = self._autocommit, True
+            try:
+                return read_partition(self, Connection, self._target, self._io, partition)
+            finally:
+                self._autocommit = before
 
     def run_packed(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement for many lists of parameters, all sent together, up to the first failure.  Returns the affected rows' number."""

@@ -67,6 +67,12 @@ class StatementConnection(IngestConnection, Protocol):
     def run_packed(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
 
+    def divide_query(self, sql: str, parameters: Sequence[Any], count: int | None) -> "tuple[list[bytes], pa.Schema]":
+        """Return the partitions of a query, and its schema."""
+
+    def open_partition(self, partition: bytes) -> Inline | Streamed:
+        """Begin to read a partition."""
+
     def fail_transaction(self, reason: BaseException) -> None:
         """Fail the open transaction, if there is one."""
 
@@ -411,6 +417,22 @@ class Cursor:
             truncate_nanoseconds=truncate_nanoseconds,
         )
         return self._row_count
+
+    def adbc_execute_partitions(
+        self, operation: str, parameters: Parameters | None = None, *, partitions: int | None = None
+    ) -> "tuple[list[bytes], pa.Schema]":
+        """Divide a query's result into partitions of one snapshot.  Returns their descriptors, and the schema.
+
+        partitions: their greatest number; by default one for each range.  A query that does more than scan a table has one.
+        """
+        self._reset()
+        return self._connection.divide_query(*with_numbers(operation, parameters, self._paramstyle), partitions)
+
+    def adbc_read_partition(self, partition: bytes) -> "Cursor":
+        """Make a partition the result of this cursor, and return the cursor.  Its query runs with this connection's privileges."""
+        self._reset()
+        self._take(self._connection.open_partition(partition))
+        return self
 
     def copy(self, sql: str, file: IO[bytes] | IO[str] | None = None) -> int:
         """Run a COPY statement, and return the number of rows.  Files are read and written by this process, not by a node.

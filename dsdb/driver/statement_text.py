@@ -17,7 +17,7 @@ LINE_CHARS_MAX = 120
 
 _WORD = deferrable_pattern(r"[a-z]*", re.IGNORECASE)
 _RETURNING = re.compile(r"(?<![\w$])returning(?![\w$])", re.IGNORECASE)
-_READING = frozenset({"select", "show", "values", "table"})
+_READING = frozenset({"select", "show", "values", "table", "read"})
 
 _PARAMETER = r"(?:\?|\$\d+)(?:::[a-z]\w*(?:\ \w+)*(?:\(\s*\d+\s*(?:,\s*\d+\s*)?\))?(?:\[\])?)?"
 _INSERT_ROW = rf"""\s*insert\s+into\s+                 # nothing clever: no comments, no sub-queries

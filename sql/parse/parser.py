@@ -23,7 +23,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementT
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import is_string
+from dsdb.sql.parse.phrases import is_string, take_text
 from dsdb.sql.parse.schema.tables import CreateTableStatement, select_into
 from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import CursorOptions, take_cursor_options
@@ -35,6 +35,7 @@ from dsdb.sql.text.fingerprint import AssignedLiterals, Literals
 from dsdb.sql.text.keywords import word_set
 
 with deferrable_imports():
+    from dsdb.sql.parse.session.result_partitions import parse_token
     from dsdb.sql.parse.stored_escapes import with_stored_escapes
 
 T = TypeVar("T")
@@ -93,6 +94,8 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     key: object = None
     general: "tuple[ParsedStatement, AssignedLiterals] | None" = None
     """If the tree is that of a general text: its statement, and the values of its parameters."""
+    partition: str | None = None
+    """The token after READ PARTITION."""
 
     @property
     def is_query_or_write(self) -> bool:
@@ -194,7 +197,7 @@ def _statement(parser: Parser, production: Callable[[Parser], exp.Expr | OwnStat
     parser.end()
     text = parser.text_from(begin)
     if isinstance(tree, exp.Expr | DeclareStatement):
-        return ParsedStatement(text=text, tree=tree, parameters=parser.parameters, as_of=parser.as_of)
+        return ParsedStatement(text=text, tree=tree, parameters=parser.parameters, as_of=parser.as_of, partition=parser.partition)
     if isinstance(tree, ExplainStatement):
         return ParsedStatement(text=text, tree=tree, parameters=tree.statement.parameters, as_of=parser.as_of)
     if parser.as_of is not None and not isinstance(tree, PrepareStatement):
@@ -216,6 +219,10 @@ def _any_tree(parser: Parser) -> exp.Expr | OwnStatement:
         if parser.peek() in ("EXPLAIN", "DESCRIBE"):
             raise parser.error()
         return ExplainStatement(options=options, statement=_statement(parser, _any_tree))
+    if parser.take("READ", "PARTITION"):
+        token, query = take_text(parser), parser.query()
+        parser.partition, parser.as_of = token, str(parse_token(token).ts)
+        return query
     if parser.take("DECLARE"):
         return DeclareStatement(options=take_cursor_options(parser), query=_statement(parser, Parser.query))
     return _prepare(parser) if parser.take("PREPARE") else parse_command(parser)

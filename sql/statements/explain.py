@@ -41,7 +41,7 @@ from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row, rows_of
-from dsdb.sql.types.sql_type import JSON, TEXT
+from dsdb.sql.types.sql_type import BIGINT, INT, JSON, TEXT
 from dsdb.storage.python_source import recorded_texts
 from dsdb.timeline import TIMELINE, Purpose, Times, spending
 
@@ -203,6 +203,9 @@ def _first_in_duckdb(operator: Operator) -> Iterator[DuckdbQuery]:
 
 def plan_columns(options: ExplainOptions, session: SessionState) -> tuple[ResultColumn, ...]:
     """Return the column of a plan.  Programs of dsdb's own driver expect JSON as a text, and parse it themselves."""
+    if options.partitions is not None:
+        types = {"token": TEXT, "cluster_id": BIGINT, "node_id": INT, "host": TEXT, "port": INT, "settings": TEXT}
+        return tuple([ResultColumn(name, type_) for name, type_ in types.items()])
     return (ResultColumn("QUERY PLAN", JSON if options.format == "JSON" and session.is_postgres_client else TEXT),)
 
 

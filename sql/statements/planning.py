@@ -106,6 +106,7 @@ with deferrable_imports():
     from dsdb.sql.statements.explain import ExplainPlan
     from dsdb.sql.statements.general_plans import OpenParameters, with_literals
     from dsdb.sql.statements.nested.computed import compile_call
+    from dsdb.sql.statements.result_partitions import PartitionsPlan
     from dsdb.sql.statements.scripts import parse_in_dialect, parse_script
     from dsdb.sql.text.assigned_literals import split_assigned
     from dsdb.sql.text.dialects import sets_dialect
@@ -409,6 +410,8 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
         case CreateTable() | CreateInvalidTable() | CreateIndex():
             return plan_ddl(bound, binder)
         case Explain():
+            if bound.options.partitions is not None:
+                return PartitionsPlan(bound, binder)
             return ExplainPlan(_plan_statement(bound.statement, binder, session), bound.options, bound.text)
         case Declare():
             return DeclarePlan(bound.options, _plan_statement(bound.query, binder, session), bound.text)

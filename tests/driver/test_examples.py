@@ -40,7 +40,7 @@ from tests.migrate.databases import LOGICAL
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 WHOLE_PAGES = (
-    *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "guides/changefeeds.md"),
+    *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "guides/changefeeds.md", "guides/large-results.md"),
     *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md", "guides/notebook.md", "guides/regions.md"),
 )
 """Pages whose examples build on each other."""

@@ -114,6 +114,9 @@ OWN_STATEMENTS = {
     "DROP CHANGEFEED": Entry("DROP CHANGEFEED [IF EXISTS] name", "End a feed."),
     "DROP SCHEDULE": Entry("DROP SCHEDULE [IF EXISTS] name", "Remove a schedule. Its backups stay."),
     "EXPLAIN (CODE)": Entry("EXPLAIN (CODE) query", "Show a plan with the Python source into which dsdb compiles it.", "sql/plans.md"),
+    "EXPLAIN (PARTITIONS)": Entry(
+        "EXPLAIN (PARTITIONS [number]) query", "Divide a result into partitions of one snapshot.", "guides/large-results.md#in-sql"
+    ),
     "IMPORT": Entry(
         "IMPORT INTO table [(column, …)] FROM 'file' [(option, …)]",
         f"Load files of the client in parts, so that the load can be resumed. {_OF_CLIENT}",
@@ -130,6 +133,7 @@ OWN_STATEMENTS = {
         "sql/inheritance.md",
     ),
     "PAUSE SCHEDULE": Entry("PAUSE SCHEDULE [IF EXISTS] name", "Stop a schedule's backups until it is resumed."),
+    "READ PARTITION": Entry("READ PARTITION 'token' query", "Return one partition of a result.", "guides/large-results.md#in-sql"),
     "RESET CLUSTER SETTING": Entry("RESET CLUSTER SETTING name", "Give a cluster setting its default."),
     "RESTORE": Entry(
         "RESTORE [DATABASE name | TABLE table, …] FROM [LATEST IN] 'place' [AS OF SYSTEM TIME time] [INTO [DATABASE] name] [key]\n"

@@ -133,6 +133,17 @@ class AsyncCursor:
             self._blocking.adbc_ingest, table_name, data, mode, primary_key=primary_key, index=index, **options
         )
 
+    async def adbc_execute_partitions(
+        self, operation: str, parameters: Parameters | None = None, *, partitions: int | None = None
+    ) -> "tuple[list[bytes], pa.Schema]":
+        """Divide a query's result into partitions of one snapshot.  Returns their descriptors, and the schema."""
+        return await self._connection.call(self._blocking.adbc_execute_partitions, operation, parameters, partitions=partitions)
+
+    async def adbc_read_partition(self, partition: bytes) -> "AsyncCursor":
+        """Make a partition the result of this cursor, and return the cursor."""
+        await self._connection.call(self._blocking.adbc_read_partition, partition)
+        return self
+
     async def close(self) -> None:
         """Close the cursor."""
         await self._connection.call(self._blocking.close)

@@ -69,6 +69,9 @@ def _column(pandas: ModuleType, values: pa.ChunkedArray, column: Column, always_
         return pandas.Series(values.to_pylist(), dtype=object)
     if column.type.element is not None and column.type.element.kind is Kind.UUID and not kept.words:
         return uuid_objects(pandas, values)
+    if always_nullable and pa.types.is_integer(kind) and not values.null_count:
+        # pandas' own conversion copies the values twice.
+        return pandas.arrays.IntegerArray(np.require(values.to_numpy(), requirements="W"), np.zeros(len(values), bool))
     lacks_null = (pa.types.is_integer(kind) or pa.types.is_boolean(kind)) and (always_nullable or values.null_count)
     if (lacks_null or kept.dtype == "nullable") and str(kind) in _NULLABLE:
         return pandas.api.types.pandas_dtype(_NULLABLE[str(kind)]).__from_arrow__(values)

@@ -18,6 +18,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable, bind_create_table
 from dsdb.sql.bind.definitions.indexes import CreateIndex, bind_create_index
@@ -63,6 +64,9 @@ from dsdb.sql.parse.writes import WRITES, writes_in
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
 
+with deferrable_imports():
+    from dsdb.sql.bind.statements.result_partitions import restricted
+
 
 class PreparedStatement(msgspec.Struct, frozen=True, kw_only=True):
     """A statement of PREPARE.  types: of its parameters; columns: of its result, None if it is no query."""
@@ -91,11 +95,12 @@ class Prepare(msgspec.Struct, frozen=True):
 
 
 class Explain(msgspec.Struct, frozen=True):
-    """EXPLAIN.  text: of the explained statement."""
+    """EXPLAIN.  text, partition: of the explained statement."""
 
     statement: "BoundStatement"
     options: ExplainOptions
     text: str
+    partition: str | None = None
 
 
 class Declare(msgspec.Struct, frozen=True):
@@ -131,6 +136,9 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
                 return bind_create_table(tree, binder)
         case CreateIndexStatement():
             return bind_create_index(tree, binder)
+        case ExplainStatement() if tree.options.partitions is not None:
+            whole = msgspec.structs.replace(tree.statement, partition=None)
+            return Explain(bind_statement(whole, binder), tree.options, whole.text, tree.statement.partition)
         case ExplainStatement():
             return Explain(bind_statement(tree.statement, binder), tree.options, tree.statement.text)
         case DeclareStatement():
@@ -164,7 +172,7 @@ def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
     query = binder.bind_query(tree)
     if statement.as_of is not None and any(map(is_virtual, query.effects.reads)):
         raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
-    return query
+    return query if statement.partition is None else restricted(query, statement.partition, binder)
 
 
 def describe_general(statement: ParsedStatement, binder: StatementBinder) -> PreparedStatement:

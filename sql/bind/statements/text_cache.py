@@ -118,7 +118,7 @@ def _template(text: str, statements: tuple[ParsedStatement, ...]) -> Template | 
     for statement in statements:
         tree, start, end = statement.tree, statement.start, statement.start + len(statement.text)
         nodes = literal_nodes(tree, text) if isinstance(tree, exp.Query | exp.Values | exp.DML) else []
-        if not nodes:
+        if not nodes or statement.partition is not None:
             forms.append(None)
             continue
         varying.update(at for at, _ in nodes)

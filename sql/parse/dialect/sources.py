@@ -46,6 +46,8 @@ def _is_query(item: exp.Expr) -> bool:
 class SourceGrammar(ExpressionGrammar):
     """Adds FROM to the parser."""
 
+    partition: str | None = None
+    """The token after READ PARTITION."""
     as_of: str | None = None
     """The text after AS OF SYSTEM TIME, which applies to all tables and which the tree lacks."""
     _open_joins = 0

@@ -6,7 +6,8 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import switch_of, take_options
 
-_OPTIONS = frozenset({"format", "code", "analyze", "costs", "timing", "summary", "verbose", "buffers", "settings", "wal"})
+PARTITIONS_MAX = 1_024
+_OPTIONS = frozenset({"partitions", "format", "code", "analyze", "costs", "timing", "summary", "verbose", "buffers", "settings", "wal"})
 """The last four change nothing, because plans always have these details or never."""
 
 
@@ -20,6 +21,8 @@ class ExplainOptions(msgspec.Struct, frozen=True, kw_only=True):
     has_summary: bool = True
     has_code: bool = False
     """Whether the Python source of the row executor follows the plan."""
+    partitions: int | None = None
+    """In place of a plan, so many partitions of the result are wanted; 0 for one for each range."""
 
 
 def take_explain_options(parser: Parser) -> ExplainOptions:
@@ -29,6 +32,10 @@ def take_explain_options(parser: Parser) -> ExplainOptions:
         parser.take("VERBOSE")
         return ExplainOptions(analyze=analyze)
     written = take_options(parser, "EXPLAIN", _OPTIONS)
+    if (count := written.pop("partitions", None)) is not None:
+        if written or count.lower() not in ("true", *map(str, range(1, PARTITIONS_MAX + 1))):
+            raise InvalidParameterError(f"EXPLAIN option PARTITIONS takes a number from 1 to {PARTITIONS_MAX}, and no other options")
+        return ExplainOptions(partitions=int(count) if count.isdigit() else 0)
     if (form := written.pop("format", "text").upper()) not in ("TEXT", "JSON", "XML", "YAML"):
         raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT, JSON, XML and YAML, not {form}")
     given = {name: switch_of(name, value) for name, value in written.items()}

@@ -1,0 +1,105 @@
+"""Lazy frames of Polars and Dask give the answers of frames in memory, and receive only what they need."""
+
+import datetime as dt
+from collections.abc import Iterator
+from typing import Any
+
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pytest
+
+import dsdb
+from dsdb.driver.connection import Connection
+from dsdb.driver.partitions.reading import Reader
+
+pytestmark = pytest.mark.long
+needs_polars_2 = pytest.mark.skipif(pl.__version__.startswith("1."), reason="it writes expressions in another format")
+
+TABLE = r"""
+CREATE TYPE mood AS ENUM ('sad', 'glad');
+CREATE TABLE t (id INT PRIMARY KEY, f FLOAT, r REAL, n NUMERIC, s TEXT COLLATE "en-x-icu", d DATE, b BOOL, m mood);
+INSERT INTO t VALUES (1, 1, 0.1, 0.10000000000000000001, 'a', '2020-01-01', true, 'sad'),
+    (2, 'NaN', 2, 'NaN', 'B', '2021-01-01', false, 'glad'),
+    (3, NULL, NULL, NULL, NULL, NULL, NULL, NULL), (4, 3, 3, 3, 'o''\', '2022-01-01', true, 'glad')"""
+
+
+@pytest.fixture(scope="module")
+def connection() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as opened:
+        opened.execute(TABLE)
+        yield opened
+
+
+@pytest.fixture
+def received(monkeypatch: pytest.MonkeyPatch) -> list[pa.RecordBatch]:
+    found, batches = [], Reader.batches
+
+    def recorded(*arguments: Any) -> Iterator[pa.RecordBatch]:
+        for batch in batches(*arguments):
+            found.append(batch)
+            yield batch
+
+    monkeypatch.setattr(Reader, "batches", recorded)
+    return found
+
+
+@needs_polars_2
+@pytest.mark.parametrize(
+    ("test", "rows"),
+    [
+        (pl.col.f > 2, 2),
+        (pl.col.f < float("nan"), 4),
+        (pl.col.r == 0.1, 1),
+        (pl.col.n <= 0.1, 1),
+        (pl.col.s < "a", 1),
+        (pl.col.s.is_in(["o'\\", "b"]), 1),
+        (pl.col.d.is_between(dt.date(2020, 1, 1), dt.date(2021, 1, 1), "left") | pl.col.m.is_null(), 2),
+        (pl.col.b & (pl.col.id % 2 == 0), 2),
+    ],
+    ids=str,
+)
+def test_polars_filters_keep_their_meaning(connection: Connection, received: list[pa.RecordBatch], test: pl.Expr, rows: int) -> None:
+    lazy, whole = connection.scan_polars("TABLE t"), connection.execute("TABLE t").pl()
+    for each in (~test, test):
+        received.clear()
+        assert lazy.filter(each).select("id").collect().equals(whole.filter(each).select("id"))
+    assert (sum(map(len, received)), set(received[0].schema.names)) == (rows, {"id", *test.meta.root_names()})
+
+
+@needs_polars_2
+def test_polars_reads_only_the_first_rows(connection: Connection, received: list[pa.RecordBatch]) -> None:
+    lazy = connection.scan_polars("TABLE t", partitions=2)
+    assert lazy.head(3).filter(pl.col.id > 1).collect().equals(connection.execute("TABLE t").pl()[1:3])
+    assert list(map(len, received)) == [2, 1]
+
+
+@pytest.mark.parametrize(
+    ("test", "rows"),
+    [
+        (lambda t: t.f > 2, 2),
+        (lambda t: t.f.isna(), 2),
+        (lambda t: t.r == 0.1, 4),
+        (lambda t: t.n <= 0.1, 1),
+        (lambda t: t.s < "a", 1),
+        (lambda t: t.s.isin(["a", "b"]), 1),
+        (lambda t: (t.d >= "2022-01-01") | (t.m == "sad"), 2),
+        (lambda t: t.b & t.id.between(1, 3), 1),
+        (lambda t: (t.id > 2) & (t.id > t.id.mean()), 4),
+    ],
+)
+def test_dask_filters_keep_their_meaning(connection: Connection, received: list[pa.RecordBatch], test: Any, rows: int) -> None:
+    lazy, whole = connection.scan_dask("TABLE t"), connection.execute("TABLE t").df()
+    assert lazy[~test(lazy)].id.compute(scheduler="sync").tolist() == whole[~test(whole)].id.tolist()
+    received.clear()
+    assert lazy[test(lazy)].id.compute(scheduler="sync").tolist() == whole[test(whole)].id.tolist()
+    assert sum(map(len, received)) == rows
+    assert received[0].num_columns <= 3
+
+
+def test_dask_has_the_same_types_in_all_partitions(connection: Connection) -> None:
+    lazy, whole = connection.scan_dask("TABLE t", partitions=2), connection.execute("TABLE t").df().astype({"id": "Int32"})
+    pd.testing.assert_frame_equal(lazy.compute(scheduler="sync").reset_index(drop=True), whole)
+    assert lazy.dtypes.equals(whole.dtypes)
+    assert (lazy[lazy.id > 3].id.sum() / lazy.id.sum()).compute(scheduler="sync") == 0.4
+    assert lazy.shape[0].compute(scheduler="sync") == 4
