@@ -75,8 +75,10 @@ def _decimals(values: pa.Array) -> pa.Array:
 
 
 def _floats(digits: int, values: pa.Array) -> pa.Array:
-    """digits: before the point, beyond which PostgreSQL prints an exponent."""
-    return matching(_plain(values), rf"-?(?:[1-9]\d{{0,{digits - 1}}}(?:\.\d+)?|0|0\.0{{0,3}}[1-9]\d*)")
+    """digits: before the point, beyond which PostgreSQL or Arrow prints an exponent."""
+    sizes = pc.abs(values).cast(pa.float64())
+    is_plain = pc.and_(pc.greater_equal(sizes, 1e-4), pc.less(sizes, 10.0**digits))
+    return _plain(only(values, pc.or_(is_plain, pc.equal(sizes, 0.0))))
 
 
 def _texts_of(offsets: npt.NDArray[np.int64], data: npt.NDArray[np.generic], values: pa.Array) -> pa.Array:
@@ -113,7 +115,7 @@ _PRINTERS: dict[TypeName, Callable[[pa.Array], pa.Array]] = {
     **dict.fromkeys((TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR, TypeName.JSON, TypeName.JSONB), _plain),
     TypeName.BOOL: lambda values: pc.if_else(values, "t", "f"),
     TypeName.REAL: partial(_floats, 6),
-    TypeName.DOUBLE: partial(_floats, 15),
+    TypeName.DOUBLE: partial(_floats, 10),
     TypeName.DECIMAL: _decimals,
     TypeName.UUID: _uuids,
     TypeName.BYTEA: _bytes,

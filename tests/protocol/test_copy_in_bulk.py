@@ -9,7 +9,7 @@ import pyarrow as pa
 import pytest
 
 from dsdb.protocol.delimited import Dialect
-from dsdb.protocol.postgres import binary_rows, copy_rows
+from dsdb.protocol.postgres import binary_rows, data_rows
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
 from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES, MessageReader
@@ -38,6 +38,7 @@ SEEDS = seeds(quick=1, long=1)
 NEVER = 1 << 60
 INTEGERS = ("0", "-0", "007", "32767", "-32768", "2147483647", "-9223372036854775808", "9223372036854775807", "0x1f", "+5")
 FLOATS = ("1.5", "-0", "0.1", "1e-05", "3.4028235e+38", "3.4028236e38", "1e-45", "7e-46", "16777217", "NaN", "1e15", "0.0001", "1234567.25")
+FLOAT_EDGES = ("9999999999.999998", "1e10", "999999.94", "1e6", "0.00009999999", "0.00010000001")
 DECIMALS = ("12.34", "-0.00", "0.005", "999.995", "-0.0000001", "10000", "007.10", "0", "NaN", "1e2", "1234567890123456.1234567890123456")
 MOMENTS = (
     *("2024-02-29 23:59:59", "2026-03-29 02:30:00", "2026-10-25T02:30:00.5", "2026-07-01 12:00:00.123456+05:30", "infinity"),
@@ -47,7 +48,7 @@ TEXTS = ("a", "", "héé", "abc  ", "abcd", "a\tb\\", '"x", y\r\n', "\\N", "\\."
 EXAMPLES: dict[SqlType, Sequence[str]] = {
     SqlType(TypeName.BOOL): ("t", "f", "true", "False", "1", "0", "on"),
     **dict.fromkeys(map(SqlType, (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)), INTEGERS),
-    **dict.fromkeys(map(SqlType, (TypeName.REAL, TypeName.DOUBLE)), FLOATS),
+    **dict.fromkeys(map(SqlType, (TypeName.REAL, TypeName.DOUBLE)), FLOATS + FLOAT_EDGES),
     **dict.fromkeys([SqlType(TypeName.DECIMAL, *size) for size in ((), (5, 2), (3, 3), (4, 0), (38, 16))], DECIMALS),
     **dict.fromkeys([NUMERIC.definition.with_arguments(size) for size in ((40, 2), (78,))], DECIMALS),
     SqlType(TypeName.DATE): ("2024-02-29", "1000-01-01", "9999-12-31", "0001-01-01", "1969-12-31", "-infinity", "12345-01-01"),
@@ -212,7 +213,7 @@ def test_columns_are_printed_as_single_rows_are(seed: int, monkeypatch: pytest.M
         assert [len(MessageReader(message_bytes_max=1 << 20).receive(piece)) for piece in pieces] == list(counts)
         return b"".join(pieces)
 
-    monkeypatch.setattr(copy_rows, "SENT_BYTES", 50)
+    monkeypatch.setattr(data_rows, "SENT_BYTES", 50)
     chance = random.Random(seed)
     forms = [parse_format(options, is_from=False) for options in (*FORMATS, "(FORMAT csv, FORCE_QUOTE (a))", "(DELIMITER '-')")]
     for _ in range(600 if seed else 150):
@@ -235,6 +236,9 @@ def test_columns_are_printed_as_single_rows_are(seed: int, monkeypatch: pytest.M
         encoders = [encoder(type_, formats, is_binary=True) for type_ in types]
         forms_of_rows = [[None if value is None else encode(value) for encode, value in zip(encoders, row)] for row in rows[1:]]
         assert sent(batch, types, formats, None) == b"".join(map(copy_row, forms_of_rows))
+        are_binary = [chance.random() < 0.5 for _ in types]
+        encode_rows = data_rows.rows_encoder([encoder(type_, formats, is_binary=is_so) for type_, is_so in zip(types, are_binary)])
+        assert b"".join([each.data for each in data_rows.field_messages("D", batch, types, formats, are_binary)]) == encode_rows(rows[1:])
 
 
 def test_only_adjacent_messages_with_rows_are_joined() -> None:

@@ -181,21 +181,44 @@ def encode_vectorized(values: pa.Array, type_: SqlType) -> pa.Array | None:
 
 def fixed_values(numbers: npt.NDArray[np.generic]) -> pa.Array:
     """Return the bytes of each number as a binary value."""
-    return pa.Array.from_buffers(pa.binary(numbers.itemsize), len(numbers), [None, pa.py_buffer(numbers.view(np.uint8))]).cast(pa.binary())
+    offsets = np.arange(0, numbers.nbytes + 1, numbers.itemsize, np.int32)
+    return pa.Array.from_buffers(pa.binary(), len(numbers), [None, pa.py_buffer(offsets), pa.py_buffer(numbers.view(np.uint8))])
+
+
+def _decimal_parts(values: pa.Array) -> tuple[pa.Array, _Numbers, _Numbers, _Numbers, npt.NDArray[np.bool_]]:
+    """Return the usual NUMERICs, their whole parts, their 16 digits after the point, their scales, and which are negative."""
+    digits_max = 4 * _GROUPS_MAX
+    if pa.types.is_decimal128(values.type) and 0 <= (scale := values.type.scale) <= digits_max:
+        low, high = np.frombuffer(values.buffers()[1], np.int64, 2 * len(values), 16 * values.offset).reshape(-1, 2).T
+        if ((high == low >> 63) & (low > -(10**digits_max)) & (low < 10**digits_max)).all():
+            whole, fraction = np.divmod(np.abs(low), 10**scale)
+            return values, whole, fraction * 10 ** (digits_max - scale), np.full(len(values), scale), low < 0
+    usual = matching(values.cast(pa.string()), r"-?\d{1,16}(?:\.\d{1,16})?")
+    parts = pc.split_pattern(pc.binary_join_element_wise(pc.ascii_ltrim(usual.fill_null("0"), "-"), ".", ""), ".")
+    before, after = pc.list_element(parts, 0), pc.list_element(parts, 1)
+    whole, fraction = (np.asarray(side.cast(pa.int64())) for side in (before, pc.ascii_rpad(after, digits_max, "0")))
+    return usual, whole, fraction, np.asarray(pc.binary_length(after)), np.asarray(pc.starts_with(usual, "-").fill_null(False))
 
 
 def _binary_decimals(values: pa.Array) -> pa.Array:
     """Encode the NUMERICs that have at most 16 digits on each side of the point."""
-    usual = matching(values.cast(pa.string()), r"-?\d{1,16}(?:\.\d{1,16})?")
-    parts = pc.split_pattern(pc.binary_join_element_wise(pc.ascii_ltrim(usual.fill_null("0"), "-"), ".", ""), ".")
-    before, after = pc.list_element(parts, 0), pc.list_element(parts, 1)
-    sides = [np.asarray(side.cast(pa.int64())) for side in (before, pc.ascii_rpad(after, 4 * _GROUPS_MAX, "0"))]
-    groups = np.column_stack([side // 10_000**power % 10_000 for side in sides for power in reversed(range(_GROUPS_MAX))])
-    is_used = np.logical_or.accumulate(groups > 0, axis=1) & np.logical_or.accumulate(groups[:, ::-1] > 0, axis=1)[:, ::-1]
-    count, is_negative = is_used.sum(axis=1), np.asarray(pc.starts_with(usual, "-").fill_null(False))
-    weight = np.where(count > 0, _GROUPS_MAX - 1 - is_used.argmax(axis=1), 0)
-    head = np.column_stack([count, weight, _NEGATIVE * (is_negative & (count > 0)), np.asarray(pc.binary_length(after))])
-    words = np.hstack([head, groups]).astype(">i2")[np.hstack([np.ones(head.shape, np.bool_), is_used])]
+    usual, whole, fraction, scales, is_negative = _decimal_parts(values)
+    # The table has a row for each word of the longest form, so that all operations run along memory.
+    table = np.empty((_NUMERIC_HEAD_BYTES // 2 + 2 * _GROUPS_MAX, len(values)), np.int16)
+    head, groups = np.split(table, [_NUMERIC_HEAD_BYTES // 2])
+    for side, rest in ((groups[:_GROUPS_MAX], whole), (groups[_GROUPS_MAX:], fraction)):
+        for group in side[::-1]:
+            higher = rest // 10_000
+            group[:], rest = rest - higher * 10_000, higher
+    from_first, to_last = groups > 0, groups > 0
+    for at in range(1, len(groups)):
+        from_first[at] |= from_first[at - 1]
+        to_last[-at - 1] |= to_last[-at]
+    is_used = from_first & to_last
+    count = is_used.sum(axis=0, dtype=np.int16)
+    weight = from_first.sum(axis=0, dtype=np.int16) - _GROUPS_MAX - 1
+    head[0], head[1], head[2], head[3] = count, weight * (count > 0), _NEGATIVE * (is_negative & (count > 0)), scales
+    words = table.T.ravel().compress(np.vstack([np.ones(head.shape, np.bool_), is_used]).T.ravel()).astype(">i2")
     offsets = np.append(0, np.cumsum(_NUMERIC_HEAD_BYTES + 2 * count)).astype(np.int32)
     encoded = pa.Array.from_buffers(pa.binary(), len(values), [None, pa.py_buffer(offsets), pa.py_buffer(words.view(np.uint8))])
     return only(encoded, usual.is_valid())

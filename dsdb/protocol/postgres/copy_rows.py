@@ -10,45 +10,27 @@ Invariants:
 import codecs
 import re
 from collections.abc import Iterator, Sequence
-from itertools import chain, pairwise
-from typing import NamedTuple
 
 import numpy as np
-import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.protocol.delimited import CONTROL_CHARACTERS, END_MARK, Dialect, Field, QuoteError, characters_in, count_lines, unescaped
-from dsdb.protocol.postgres.binary_columns import encode_vectorized, fixed_values
+from dsdb.protocol.postgres.data_rows import Messages, encode_column, field_messages, with_heads
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
 from dsdb.protocol.postgres.frames import HEAD_BYTES
-from dsdb.protocol.postgres.values import encoder
-from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.transfer.copy_format import ALL_COLUMNS, DEFAULT_MARK, CopyFormat
-from dsdb.sql.table.column_changes import comparable
 from dsdb.sql.text.plurals import counted
-from dsdb.sql.types.bulk_printing import print_in_bulk
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.styles.formats import Formats
-from dsdb.storage.encoding.row_arrow import array_to_datums, parts_of
+from dsdb.storage.encoding.row_arrow import parts_of
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""
-SENT_BYTES = 128 << 10
-"""Messages that are sent together.  A statement cannot be cancelled in the middle of them."""
-PIECE_ROWS = 1_024
-"""Values that become Python objects in one call, which keeps the interpreter's lock."""
 LINE_BYTES_MAX = 64 << 20
 """No row that can be stored has a longer text.  A longer one probably lacks a quote."""
-
-
-class Messages(NamedTuple):
-    """A CopyData for each of some rows."""
-
-    rows: int
-    data: bytes
 
 
 def _literal(character: str) -> str:
@@ -278,7 +260,7 @@ class RowWriter:
         )
         bounds, data = parts_of(lines.cast(pa.large_binary()))
         data[bounds[1:] - 1] = ord("\n")
-        return _with_heads(bounds, data)
+        return with_heads("d", bounds, data)
 
     def _all_escaped(self, texts: pa.Array) -> pa.Array:
         for character in characters_in(texts, dict.fromkeys(("\\", *self._names, self._form.delimiter))):
@@ -322,34 +304,6 @@ class RowWriter:
 
 def copy_messages(batch: pa.RecordBatch, types: Sequence[SqlType], formats: Formats, writer: RowWriter | None) -> list[Messages]:
     """Encode a batch that is not empty as a CopyData for each row, one column at a time.  Texts are UTF-8.  writer: None for binary."""
-    columns = [_encoded(array, type_, formats, is_binary=writer is None) for array, type_ in zip(batch.columns, types)]
-    if writer is not None:
-        return writer.messages(columns)
-    lengths = [fixed_values(pc.binary_length(column).fill_null(-1).to_numpy().astype(">i4")) for column in columns]
-    head = bytes(HEAD_BYTES) + len(columns).to_bytes(2, "big")
-    rows = pc.binary_join_element_wise(head, *chain(*zip(lengths, columns)), b"", null_handling="replace")
-    return _with_heads(*parts_of(rows.cast(pa.large_binary())))
-
-
-def _with_heads(bounds: npt.NDArray[np.int64], data: npt.NDArray[np.uint8]) -> list[Messages]:
-    """Overwrite the first bytes of each row with the head of a CopyData, and cut the rows into pieces to send."""
-    data[bounds[:-1]] = ord("d")
-    np.ndarray(len(data) - HEAD_BYTES + 1, ">i4", data[1:].data, strides=(1,))[bounds[:-1]] = np.diff(bounds) - 1
-    cuts = dict.fromkeys([*np.searchsorted(bounds, range(0, bounds[-1], SENT_BYTES)).tolist(), len(bounds) - 1])
-    return [Messages(end - begin, data[bounds[begin] : bounds[end]].tobytes()) for begin, end in pairwise(cuts)]
-
-
-def _encoded(values: pa.Array, type_: SqlType, formats: Formats, *, is_binary: bool) -> pa.Array:
-    """Return the text or the binary form of each value.  Unusual values are encoded one by one, and equal ones only once."""
-    usual = encode_vectorized(values, type_) if is_binary else print_in_bulk(values, type_, formats)
-    if usual is not None and usual.null_count == values.null_count:
-        return usual
-    others, places = values if usual is None else values.filter(usual.is_null()), None
-    if not pa.types.is_nested(others.type):
-        distinct = comparable(others).dictionary_encode()
-        others, places = distinct.dictionary.view(others.type), distinct.indices
-    encode, layout = encoder(type_, formats, is_binary=is_binary), layout_column(0, type_)
-    pieces = (array_to_datums(layout, others.slice(begin, PIECE_ROWS)) for begin in range(0, len(others), PIECE_ROWS))
-    made = pa.array([None if value is None else encode(value) for value in chain.from_iterable(pieces)], pa.binary())
-    made = (made if places is None else made.take(places)).view(pa.binary() if is_binary else pa.string())
-    return made if usual is None else pc.replace_with_mask(usual, usual.is_null(), made)
+    if writer is None:
+        return field_messages("d", batch, types, formats, [True] * len(types))
+    return writer.messages([encode_column(array, type_, formats, is_binary=False) for array, type_ in zip(batch.columns, types)])

@@ -1,12 +1,35 @@
-"""Encodes the rows of a result as DataRow messages: with one generated function, or type by type if they have many values."""
+"""Encodes the rows of a result as DataRow messages.
+
+    a few tuples      one generated function
+    many tuples       type by type
+    a record batch    column by column, by array operations; COPY shares this
+
+Invariants:
+- All three give the bytes of `values.encoder`.
+"""
 
 import struct
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from itertools import chain, pairwise
+from typing import Any, NamedTuple, TypeAlias
 
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb.protocol.postgres.binary_columns import encode_vectorized, fixed_values
+from dsdb.protocol.postgres.frames import HEAD_BYTES
+from dsdb.protocol.postgres.values import encoder
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.table.column_changes import comparable
+from dsdb.sql.types.bulk_printing import print_in_bulk
 from dsdb.sql.types.list_printing import ListPrinter
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.styles.formats import Formats
+from dsdb.storage.encoding.row_arrow import array_to_datums, parts_of
 from dsdb.storage.python_source import Source, tuple_of
 
 COMPILED_COLUMNS_MAX = 64
@@ -15,6 +38,10 @@ LISTED_VALUES_MIN = 32
 """With fewer values of each type, on average, the calls for each type cost more than they save."""
 LISTED_ROWS_MIN = 4
 """The same holds for fewer rows, and the calls for each column."""
+SENT_BYTES = 128 << 10
+"""Messages that are sent together.  A statement cannot be cancelled in the middle of them."""
+PIECE_ROWS = 1_024
+"""Values that become Python objects in one call, which keeps the interpreter's lock."""
 
 _LENGTH, _ROW_HEAD = struct.Struct(">i"), struct.Struct(">ciH")
 _NULL = _LENGTH.pack(-1)
@@ -23,6 +50,13 @@ _SHORT_LENGTHS = tuple(map(_LENGTH.pack, range(512)))
 RowsEncoder: TypeAlias = Callable[[Sequence[Sequence[Any]]], bytes]
 _Group: TypeAlias = tuple[Callable[[Any], bytes], ListPrinter | None, list[int]]
 """The encoder and the printer that some columns share, and their positions."""
+
+
+class Messages(NamedTuple):
+    """A DataRow or a CopyData for each of some rows."""
+
+    rows: int
+    data: bytes
 
 
 def rows_encoder(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[ListPrinter | None] = ()) -> RowsEncoder:
@@ -73,3 +107,39 @@ def _by_types(groups: Sequence[_Group], rows: Sequence[Sequence[Any]]) -> bytes:
                 columns[at] = [_NULL if value is None else next(present) for value in columns[at]]
     width = len(columns)
     return b"".join([_ROW_HEAD.pack(b"D", len(body) + 6, width) + body for body in map(b"".join, zip(*columns))])
+
+
+def field_messages(
+    kind: str, batch: pa.RecordBatch, types: Sequence[SqlType], formats: Formats, are_binary: Sequence[bool]
+) -> list[Messages]:
+    """Encode a batch that has rows and columns as messages with a length before each value.  Texts are UTF-8.  kind: their type."""
+    fields: list[pa.Array] = []
+    for array, type_, is_binary in zip(batch.columns, types, are_binary, strict=True):
+        values = encode_column(array, type_, formats, is_binary=is_binary).view(pa.binary())
+        fields += fixed_values(pc.binary_length(values).fill_null(-1).to_numpy().astype(">i4")), values
+    rows = pc.binary_join_element_wise(bytes(HEAD_BYTES) + len(types).to_bytes(2, "big"), *fields, b"", null_handling="replace")
+    return with_heads(kind, *parts_of(rows.cast(pa.large_binary())))
+
+
+def with_heads(kind: str, bounds: npt.NDArray[np.int64], data: npt.NDArray[np.uint8]) -> list[Messages]:
+    """Overwrite the first bytes of each row with the head of a message, and cut the rows into pieces to send."""
+    data[bounds[:-1]] = ord(kind)
+    np.ndarray(len(data) - HEAD_BYTES + 1, ">i4", data[1:].data, strides=(1,))[bounds[:-1]] = np.diff(bounds) - 1
+    cuts = dict.fromkeys([*np.searchsorted(bounds, range(0, bounds[-1], SENT_BYTES)).tolist(), len(bounds) - 1])
+    return [Messages(end - begin, data[bounds[begin] : bounds[end]].tobytes()) for begin, end in pairwise(cuts)]
+
+
+def encode_column(values: pa.Array, type_: SqlType, formats: Formats, *, is_binary: bool) -> pa.Array:
+    """Return the text or the binary form of each value.  Unusual values are encoded one by one, and equal ones only once."""
+    usual = encode_vectorized(values, type_) if is_binary else print_in_bulk(values, type_, formats)
+    if usual is not None and usual.null_count == values.null_count:
+        return usual
+    others, places = values if usual is None else values.filter(usual.is_null()), None
+    if not pa.types.is_nested(others.type):
+        distinct = comparable(others).dictionary_encode()
+        others, places = distinct.dictionary.view(others.type), distinct.indices
+    encode, layout = encoder(type_, formats, is_binary=is_binary), layout_column(0, type_)
+    pieces = (array_to_datums(layout, others.slice(begin, PIECE_ROWS)) for begin in range(0, len(others), PIECE_ROWS))
+    made = pa.array([None if value is None else encode(value) for value in chain.from_iterable(pieces)], pa.binary())
+    made = (made if places is None else made.take(places)).view(pa.binary() if is_binary else pa.string())
+    return made if usual is None else pc.replace_with_mask(usual, usual.is_null(), made)

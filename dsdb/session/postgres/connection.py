@@ -400,8 +400,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _send_rows(self, result: Result, binary: tuple[bool, ...]) -> OpenRows:
         """Send the rows of a result, and return them, for their number."""
         async with aclosing(OpenRows(result, self._state.settings, binary)) as rows:
-            while part := await rows.next_part(PART_ROWS):
-                self.queue_rows(rows.encode(part))
+            while messages := await rows.next_messages():
+                self.queue_rows(messages)
                 if self._outbox_bytes > self._limits.output_bytes:
                     await self.send()
                 await turn()

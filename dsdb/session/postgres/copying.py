@@ -13,10 +13,11 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
-from dsdb.protocol.postgres.copy_rows import Messages, RowReader, RowWriter, copy_messages
+from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
+from dsdb.protocol.postgres.data_rows import Messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, CopyFail, copy_data, copy_response, copy_row
-from dsdb.session.postgres.portals import OpenRows
+from dsdb.session.postgres.portals import SLICE_BYTES, SLICE_ROWS, OpenRows
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.errors import FeatureNotSupportedError, QueryCanceledError, SqlSyntaxError
@@ -35,9 +36,6 @@ from dsdb.storage.batch_sizes import cut
 
 SMALL_BYTES = 64 << 10
 """Rows up to this size are parsed without a thread."""
-PART_ROWS = 16_384
-PART_BYTES = 1 << 20
-"""Rows, or bytes of their columns, that are encoded together."""
 SMALL_ROWS = 64
 """So few rows are encoded without a thread, unless they are large."""
 
@@ -140,7 +138,7 @@ async def _of_batches(
     batches: AsyncIterator[pa.RecordBatch], encode: Callable[[pa.RecordBatch], list[Messages]]
 ) -> AsyncGenerator[Messages, None]:
     async for batch in batches:
-        for part in cut(batch, PART_BYTES, PART_ROWS):
+        for part in cut(batch, SLICE_BYTES, SLICE_ROWS):
             is_small = part.num_rows <= SMALL_ROWS and part.nbytes < SMALL_BYTES
             for messages in encode(part) if is_small else await evaluate_in_thread(encode, part):
                 yield messages

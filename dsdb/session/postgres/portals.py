@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 import msgspec
 import pyarrow as pa
 
-from dsdb.protocol.postgres.data_rows import RowsEncoder, rows_encoder
+from dsdb.protocol.postgres.data_rows import Messages, RowsEncoder, field_messages, rows_encoder
 from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, row_description
 from dsdb.protocol.postgres.transcoding import converting_encoder, for_client
 from dsdb.protocol.postgres.values import describe_column, encoder
@@ -20,6 +20,7 @@ from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
+from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn, rows_in_parts
 from dsdb.sql.session.settings.values import RowSettings, Settings
 from dsdb.sql.session.state.cursors import Cursor
@@ -28,6 +29,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.list_printing import list_printer
+from dsdb.storage.batch_sizes import cut
 
 PORTALS_MAX = 1_000
 """Portals of one session."""
@@ -35,6 +37,11 @@ PART_ROWS = 256
 PART_VALUES = 2_560
 PART_BYTES = 64 << 10
 """Most rows, values, or bytes of their columns, that are encoded between two turns."""
+SLICE_ROWS = 16_384
+SLICE_BYTES = 1 << 20
+"""Most rows, or bytes of their columns, that a thread encodes column by column."""
+COLUMNAR_ROWS_MIN = 512
+"""A shorter batch is encoded as tuples, because the thread and the calls of Arrow would cost more than they save."""
 
 
 RowForm: TypeAlias = tuple[bytes, tuple[Callable[[Any], bytes], ...], RowsEncoder]
@@ -77,13 +84,18 @@ class OpenRows:
         self._tag = result.tag
         self._has_count = result.batches is None
         encoding = None if is_utf8 else settings.encoding
-        _, self._encoders, self.encode = row_form(self.columns, binary if self.columns else (), (settings.formats, encoding))
+        _, self._encoders, self._encode = row_form(self.columns, binary if self.columns else (), (settings.formats, encoding))
         self._rows: list[Row] = result.rows or []
         self._at = 0
         self._part_rows = self._part_rows_max = min(PART_VALUES // (len(self.columns) + 1) + 1, PART_ROWS)
         self._parts: Iterator[list[Row]] = iter(())
         """The rest of the current batch."""
         self._batches: AsyncIterator[pa.RecordBatch] | None = result.batches
+        self._formats, self._binary = settings.formats, binary
+        self._can_be_columnar = encoding is None and bool(self.columns)
+        self._slices: Iterator[pa.RecordBatch] = iter(())
+        self._messages: Iterator[Messages] = iter(())
+        """The rest of a batch that is encoded column by column, and the rest of its current slice."""
         self.sent = 0
         """Number of rows that were returned."""
 
@@ -92,17 +104,43 @@ class OpenRows:
         """Return the command tag, after the last row."""
         return self._tag if self._has_count else f"{self._tag} {self.sent}"
 
+    async def next_messages(self) -> bytes:
+        """Return a DataRow for each of the next rows, nothing at the end."""
+        while (messages := next(self._messages, None)) is None:
+            if part := self._take(PART_ROWS):
+                return self._encode(part)
+            if (batch := next(self._slices, None)) is not None:
+                self._messages = iter(await evaluate_in_thread(self._encode_columns, batch))
+            elif self._batches is None or (batch := await anext(self._batches, None)) is None:
+                self._batches = None
+                return b""
+            elif self._can_be_columnar and batch.num_rows >= COLUMNAR_ROWS_MIN:
+                self._slices = cut(batch, SLICE_BYTES, SLICE_ROWS)
+            else:
+                self._convert(batch)
+        self.sent += messages.rows
+        return messages.data
+
+    def _encode_columns(self, batch: pa.RecordBatch) -> list[Messages]:
+        are_binary = [is_binary(self._binary, at, len(self.columns)) for at in range(len(self.columns))]
+        return field_messages("D", batch, [column.type for column in self.columns], self._formats, are_binary)
+
     async def next_part(self, rows_max: int) -> list[Row]:
-        """Return the next rows, [] at the end."""
-        while self._at >= len(self._rows):
+        """Return the next rows, [] at the end.  A reader uses either this or `next_messages`."""
+        while not (part := self._take(rows_max)) and self._batches is not None:
+            if (batch := await anext(self._batches, None)) is None:
+                self._batches = None
+            else:
+                self._convert(batch)
+        return part
+
+    def _convert(self, batch: pa.RecordBatch) -> None:
+        self._parts = rows_in_parts(batch, self.columns)
+        self._part_rows = min(self._part_rows_max, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
+
+    def _take(self, rows_max: int) -> list[Row]:
+        if self._at >= len(self._rows):
             self._rows, self._at = next(self._parts, []), 0
-            if not self._rows:
-                batch = None if self._batches is None else await anext(self._batches, None)
-                if batch is None:
-                    self._batches = None
-                    return []
-                self._parts = rows_in_parts(batch, self.columns)
-                self._part_rows = min(self._part_rows_max, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
         part = self._rows[self._at : self._at + min(self._part_rows, rows_max)]
         self._at += len(part)
         self.sent += len(part)
@@ -115,6 +153,7 @@ class OpenRows:
     async def aclose(self) -> None:
         """Stop the query, on all nodes."""
         batches, self._batches, self._rows, self._at, self._parts = self._batches, None, [], 0, iter(())
+        self._slices, self._messages = iter(()), iter(())
         close = getattr(batches, "aclose", None)
         if close is not None:
             await close()
