@@ -5,6 +5,7 @@
 These are column functions (`python_udfs.ColumnFunction`).  They return None if a value is not finite or too long, or if a row has an error.
 """
 
+from collections.abc import Callable
 from decimal import ROUND_CEILING, ROUND_DOWN, ROUND_FLOOR, ROUND_HALF_UP
 from typing import Any, NamedTuple, TypeAlias
 
@@ -105,6 +106,35 @@ def rounded(mode: str, texts: pa.Array, digits: pa.Array | None = None) -> pa.Ar
     units = pc.add(kept.cast(pa.decimal256(2 * DIGITS_MAX, 0)), carries)
     is_negative &= pc.sign(units).to_numpy() > 0
     return _spelled(units.cast(pa.string()), np.full(len(texts), scale), is_negative, texts, *([] if digits is None else [digits]))
+
+
+def formatted(texts: pa.Array, scale: int, write: Callable[[str, bool], str]) -> pa.Array | None:
+    """Round numbers and lay their digits out.  write: (digits, whether negative) → a text without control characters of its own.
+
+    It is called once for each shape: a sign, a length and a number of final zeros.  Control character n stands for the nth last digit.
+    """
+    if scale > _STEP_DIGITS or (given := _parsed(texts, len(_POWERS) - 1)) is None:
+        return None
+    numbers = given.digits.cast(pa.int64()).to_numpy()
+    dropped, added = _POWERS[np.maximum(given.scales - scale, 0)], _POWERS[np.maximum(scale - given.scales, 0)]
+    units = (np.abs(numbers) + dropped // 2) // dropped
+    if (units >= _POWERS[-1] // added).any():
+        return None
+    units *= added
+    lengths = np.searchsorted(_POWERS, units, "right")
+    zeros = (units % _POWERS[1 : scale + 1, None] == 0).sum(axis=0)
+    shapes, places = np.unique((lengths * len(_POWERS) + zeros) * 2 + ((numbers < 0) & (units > 0)), return_inverse=True)
+    layouts = []
+    for shape in shapes.tolist():
+        length, final_zeros = divmod(shape // 2, len(_POWERS))
+        digits = "".join([chr(at) if final_zeros < at <= length else "0" for at in range(max(length, scale + 1), 0, -1)])
+        layouts.append(write(f"{digits[:-scale]}.{digits[-scale:]}" if scale else digits, bool(shape % 2)))
+    valid, offsets, data = pa.array(layouts, pa.string()).take(pa.array(places, mask=_has_null(texts))).buffers()
+    bounds = np.frombuffer(offsets, np.int32, len(texts) + 1)
+    chars = np.frombuffer(data, np.uint8, bounds[-1]).copy()
+    marks = np.flatnonzero(chars < ord(" "))
+    chars[marks] = np.repeat(units, np.diff(bounds))[marks] // _POWERS[chars[marks] - 1] % 10 + ord("0")
+    return pa.Array.from_buffers(pa.string(), len(texts), [valid, offsets, pa.py_buffer(chars)])
 
 
 def quotients(left: pa.Array, right: pa.Array) -> pa.Array | None:

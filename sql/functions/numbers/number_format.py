@@ -9,13 +9,14 @@ The locale is C: D is a point, G a comma, and L a blank.
 import re
 from collections.abc import Callable
 from decimal import ROUND_HALF_UP, Decimal
-from functools import lru_cache
+from functools import lru_cache, partial
 
 import msgspec
+import pyarrow as pa
 
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, NumericOutOfRangeError, SqlSyntaxError
-from dsdb.sql.functions import decimals
+from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.builtin.numeric import EXACT
@@ -29,6 +30,8 @@ _ROMAN = tuple(
     zip((1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1), ("M", "CM", "D", "CD", "C", "XC", "L", "XL", "X", "IX", "V", "IV", "I"))
 )
 _ROMAN_MAX = 3_999
+_COLUMN_PATTERN_CHARS_MAX = 100
+"""Longer patterns are applied value by value, where the memory of the results counts."""
 
 
 class _Format(msgspec.Struct):
@@ -189,9 +192,26 @@ def _number_to_char(value: Decimal, pattern: str, decimals_max: int | None = Non
             raise NumericOutOfRangeError("value overflows numeric format")
         value = EXACT.scaleb(value, found.shift).quantize(Decimal((0, (1,), -places)), ROUND_HALF_UP, EXACT)
         shown = f"{abs(value):f}"
-    if len(shown.partition(".")[0]) > found.whole + found.shift:
-        shown = "#" * (found.whole + found.shift) + "." + "#" * found.decimals
-    return _written(found, shown, is_negative=value.is_signed() and value != 0)
+    return _fitted(found, shown, value.is_signed() and value != 0)
+
+
+def _fitted(found: _Format, digits: str, is_negative: bool) -> str:
+    """Write a rounded number, or # in each place if it is too long."""
+    if len(digits.partition(".")[0]) > found.whole + found.shift:
+        digits = "#" * (found.whole + found.shift) + "." + "#" * found.decimals
+    return _written(found, digits, is_negative=is_negative)
+
+
+def _column_to_char(values: pa.Array, patterns: pa.Array) -> pa.Array | None:
+    """Format a column by one pattern (`python_udfs.ColumnFunction`)."""
+    pattern = patterns[0].as_py()
+    if not pattern or len(pattern) > _COLUMN_PATTERN_CHARS_MAX or min(pattern) < " " or not patterns[1:].equals(patterns[:-1]):
+        return None
+    try:
+        found = _parsed(pattern)
+    except SqlSyntaxError:
+        return None
+    return None if found.signs & {"RN", "EEEE", "TH", "V"} else decimal_columns.formatted(values, found.decimals, partial(_fitted, found))
 
 
 def _float_to_char(digits: int) -> Callable[[float, str], str]:
@@ -311,7 +331,7 @@ def _number_from_text(text: str, pattern: str) -> Decimal | None:
 
 
 def _define_all() -> None:
-    define("to_char(numeric, text) -> text", evaluate=_number_to_char, since=2)
+    define("to_char(numeric, text) -> text", evaluate=_number_to_char, on_columns=_column_to_char, since=2)
     for code, digits in (("float8", 15), ("float4", 6)):
         define(f"to_char({code}, text) -> text", duckdb="{udf}", evaluate=_float_to_char(digits), since=2)
     for code in ("int4", "int8"):

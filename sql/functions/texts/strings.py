@@ -13,6 +13,9 @@ import re
 from collections.abc import Callable, Sequence
 from functools import partial
 
+import numpy as np
+import pyarrow as pa
+
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidEscapeError, InvalidParameterError, InvalidTextError, ProgramLimitError, SubstringError
 from dsdb.sql.functions.memory_limits import INLINE_CHARS_MAX, RESULT_CHARS_MAX, check_length
@@ -26,9 +29,14 @@ from dsdb.sql.text.unicode import initcap, lower, upper
 from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT
 from dsdb.sql.types.text_format import parse_text
+from dsdb.storage.encoding.row_arrow import parts_of
 
 with deferrable_imports():
     from dsdb.sql.functions.texts.patterns.translation import translate
+
+_LOWER_CASE_BIT = np.uint8(32)
+_COLUMN_BYTES_MAX = 1 << 20
+"""Longer columns are computed value by value, where their memory counts."""
 
 
 def _pad(text: str, length: int, fill: str, *, left: bool) -> str:
@@ -89,6 +97,20 @@ def _translate(text: str, source: str, target: str) -> str:
     for index, char in enumerate(source):
         table.setdefault(ord(char), target[index] if index < len(target) else None)
     return text.translate(table)
+
+
+def _ascii_initcaps(texts: pa.Array) -> pa.Array | None:
+    """Compute initcap for a column (`python_udfs.ColumnFunction`), if its texts are short and ASCII."""
+    bounds, data = parts_of(texts.cast(pa.large_binary()))
+    data = data[: bounds[-1]]
+    if texts.offset or not 0 < len(data) <= _COLUMN_BYTES_MAX or data.max() > 127:
+        return None
+    # The differences wrap around, so one comparison tests both ends.
+    is_letter = (data | _LOWER_CASE_BIT) - ord("a") < 26
+    is_first = np.append(True, ~(is_letter | (data - ord("0") < 10)))
+    is_first[bounds] = True
+    changed = (data | is_letter * _LOWER_CASE_BIT) ^ ((is_letter & is_first[:-1]) * _LOWER_CASE_BIT)
+    return pa.Array.from_buffers(texts.type, len(texts), [*texts.buffers()[:2], pa.py_buffer(changed)])
 
 
 def _chr(code: int) -> str:
@@ -229,7 +251,7 @@ def _define_changes() -> None:
     define("lower(text) -> text", duckdb="lower({0})", evaluate=lower)
     define("upper(text) -> text", duckdb="(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)", evaluate=upper)
     define("casefold(text) -> text since=4", duckdb="lower({0})", evaluate=lower)
-    define("initcap(text) -> text", duckdb="{udf}", evaluate=initcap)
+    define("initcap(text) -> text", duckdb="{udf}", evaluate=initcap, on_columns=_ascii_initcaps)
     # DuckDB keeps what looks like one character together: a letter and its accent, a flag.
     define(
         "reverse(text) -> text",

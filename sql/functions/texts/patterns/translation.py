@@ -65,6 +65,12 @@ class Pattern(NamedTuple):
         return not (self.backtracks or self.is_large)
 
     @property
+    def has_plain_groups(self) -> bool:
+        """Whether DuckDB finds PostgreSQL's first match and its groups, none of which is then NULL.  DuckDB numbers at most nine."""
+        groups = sum(isinstance(each, Group) for each in _walk(self.parsed.tree))
+        return self.is_for_re2 and self.is_chain and groups == self.parsed.groups <= 9
+
+    @property
     def is_plain(self) -> bool:
         """Whether DuckDB's own replacement gives PostgreSQL's result, for which no match may be empty."""
         return self.is_for_re2 and self.is_chain and any(isinstance(each, Chars) for each in _required(self.parsed.tree))

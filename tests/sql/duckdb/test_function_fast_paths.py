@@ -1,0 +1,103 @@
+"""Fast paths and column functions give the values of the Python functions, and need no call of these for usual values."""
+
+import math
+import random
+from decimal import Decimal
+
+import duckdb
+import pyarrow as pa
+import pytest
+
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.duckdb.fast_paths import FAST_PATHS
+from dsdb.sql.duckdb.runtime import python_functions
+from dsdb.sql.errors import SqlError
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.registry import type_of_code
+from dsdb.sql.types.duckdb_operands import Operand, constant_operand
+from dsdb.storage.arrays import make_array
+from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
+
+CHANCE = random.Random(1)
+TEXTS = ["ab 12", "", "c" * 17_000 + "a1", *["".join(CHANCE.choices("aabbA12 é\n\\'", k=length % 9)) for length in range(60)]]
+PATTERNS = [r"(\d+)", "[0-9]+", "a*", "(a*)(a?b)", "(a+?)(b*?)", "^(.)", "b$", "(?n)^a(.*)$", "((a)b*)", "", "(?i)É'?", "a()"]
+PATTERNS += ["a|ab", "(a)?b", "(a){0}(b)", "(a*?)(b+)", r"(a)\1", r"\ma", "("]
+BOUNDS = [(0.0, 1.0, 100), (-1e17, 1.0, 3), (1.0, 0.0, 7), (-1e308, 1e308, 9)]
+FLOATS = [0.5, math.inf, -math.inf, math.nan, *[at / 100 for at in range(-1, 102)]]
+DAYS = ["2024-02-29", "2023-02-29", "2024-2-9", " 2024-02-29", "24-02-09", "0000-01-01", "infinity", "2024-02-29 x"]
+CASES = [
+    ("substring(text,text)", "text", TEXTS, [*zip(PATTERNS)]),
+    ("regexp_match(text,text)", "text", TEXTS, [*zip(PATTERNS)]),
+    ("regexp_replace(text,text,text)", "text", TEXTS, [("(a)(b*)", each) for each in (r"\2'\1", r"\&\\1", r"\0\x", r"\3", "\\")]),
+    ("regexp_replace(text,text,text,text)", "text", TEXTS, [(each, r"<\1\&>", "gi") for each in PATTERNS]),
+    ("format(text,text...)", "text", TEXTS, [*zip(["'%s\\", "%s", "%%s", "%s%%", "%5s", "%L"])]),
+    ("string_to_array(text,text)", "text", TEXTS, [*zip([" ", "aa", "é", ""])]),
+    ("array_to_string(anyarray,text)", "text[]", [("a", "", "b"), (), ("",), ("", "a"), (None, "a")], [("', ",), ("",)]),
+    ("array_to_string(anyarray,text)", "int4[]", [(3, -1), make_array([1, 2], (2, 1), (1, 1)), make_array([1], (1,), (5,))], [(",",)]),
+    ("width_bucket(float8,float8,float8,int4)", "float8", FLOATS, BOUNDS),
+    ("width_bucket(float8,float8,float8,int4)", "float8", [2.0], [BOUNDS[0], (0.0, 1.0, 0), (1.0, 1.0, 1), (0.0, 1.0, 2**31 - 1)]),
+    ("to_char(int8,text)", "int8", [-1234, 0, -(2**63)], [("9,999",)]),
+    ("to_date(text,text)", "text", DAYS, [("YYYY-MM-DD",), ("MM-DD",)]),
+    ("to_date(text,text)", "text", ["10111012", "2024", "202402"], [*zip(["YYYYMMDD", "DDMMYYYY", "YYYYMM"])]),
+    ("to_timestamp(text,text)", "text", ["31.12.1969 23:59:59", "01.01.2024 24:00:00", "01.01.2024"], [("DD.MM.YYYY HH24:MI:SS",)]),
+]
+"""The overload, a column's type and values, and lists of the other arguments.  The first value and the first list are usual."""
+
+
+@pytest.fixture(scope="module")
+def run():
+    def values_of(sql, type_, values, result):
+        connection.register("given", pa.table({"v": datums_to_arrow(layout_column(0, type_), values)}))
+        functions.prepare(sql)
+        column = connection.sql(f"SELECT {sql} FROM given").to_arrow_table().column(0)
+        return array_to_datums(layout_column(0, result), python_functions.plain_array(column, result))
+
+    with duckdb.connect(config={"threads": 1}) as connection:
+        functions = python_functions.DuckdbFunctions(connection)
+        yield values_of
+
+
+@pytest.mark.parametrize(("key", "code", "values", "lists"), CASES)
+def test_a_fast_path_gives_the_values_and_errors_of_python(key, code, values, lists, run, monkeypatch):
+    overload, type_ = OVERLOADS[key], type_of_code(code)
+    result, order = type_of_code(overload.result), -1 if overload.name == "format" else 1
+    evaluate = overload.evaluate([type_], result) if overload.typed else overload.evaluate
+    for others in lists:
+        constants = [constant_operand(each, type_of_code(overload.argument(at))) for at, each in enumerate(others, 1)]
+        sql = FAST_PATHS[key](*[Operand.of("(v)", type_), *constants][::order])
+        if others is lists[0]:
+            with monkeypatch.context() as patch:
+                patch.delattr(python_functions, "_datums")
+                assert run(sql, type_, [values[0], None] * 32, result)[0] is not None
+        if sql is None:
+            continue
+        wanted = []
+        for value in (*values, None):
+            try:
+                wanted.append((value, None if value is None and overload.strict else evaluate(*[value, *others][::order])))
+            except SqlError as error:
+                with pytest.raises(duckdb.Error, match=error.sqlstate):
+                    run(sql, type_, [value], result)
+        assert run(sql, type_, [value for value, _ in wanted], result) == [each for _, each in wanted], others
+
+
+def test_initcap_of_a_column_is_that_of_its_values():
+    chance, overload = random.Random(1), OVERLOADS["initcap(text)"]
+    texts = [None, *["".join(chance.choices("azAZ09@[`{/: _\x10", k=length % 7)) for length in range(400)], ""]
+    assert overload.on_columns(pa.array(texts)).to_pylist() == [text and overload.evaluate(text) for text in texts]
+    assert overload.on_columns(pa.array(["éa"])) is None
+
+
+def test_to_char_of_a_column_is_that_of_its_values():
+    chance, overload, taken = random.Random(1), OVERLOADS["to_char(numeric,text)"], 0
+    for _ in range(120):
+        whole, fraction = ("".join(chance.choices("9990,", k=chance.randrange(most))) for most in (8, 5))
+        pattern = chance.choice(["", "FM", "FM", "S", "€", "FMSG"]) + whole + chance.choice(["", ".", ".", "D", "V"]) + fraction
+        pattern += chance.choice(["", "", "MI", "PR", " %", "th"])
+        digits = [chance.choice("+-") + "".join(chance.choices("0001459", k=chance.randint(1, 7))) for _ in range(40)]
+        values = [Decimal(int(each)).scaleb(-chance.randrange(6)) for each in digits]
+        if (found := overload.on_columns(pa.array([None, *[f"{each:f}" for each in values]]), pa.array([pattern] * 41))) is not None:
+            assert found.to_pylist() == [None, *[overload.evaluate(each, pattern) for each in values]], pattern
+            taken += 1
+    assert taken > 60
+    assert overload.on_columns(pa.array(["1"] * 40), pa.array(["9", "99"] * 20)) is None
