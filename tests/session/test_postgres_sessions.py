@@ -173,6 +173,20 @@ def test_a_failed_transaction_is_listed_as_aborted_and_its_portals_send_no_more_
     run_with(test)
 
 
+def test_only_short_batches_of_a_result_become_tuples(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(client: Client) -> None:
+        await client.ask(query("BEGIN"))
+        await client.ask(parse("SELECT g, nullif(g % 3, 0) || 'é' FROM generate_series(1, 1500) g ORDER BY g"), bind(portal="p"), SYNC)
+        rows = [f"D {g} {g % 3}é" if g % 3 else f"D {g} NULL" for g in range(1, 1501)]
+        assert await client.ask(execute(5, "p"), SYNC) == [*rows[:5], "s", "Z T"]
+        monkeypatch.delattr("dsdb.session.postgres.portals.rows_in_parts")
+        assert await client.ask(execute(700, "p"), execute(0, "p"), SYNC) == [*rows[5:705], "s", *rows[705:], "C SELECT 795", "Z T"]
+
+    monkeypatch.setattr("dsdb.session.postgres.portals.SLICE_ROWS", 300)
+    monkeypatch.setattr("dsdb.protocol.postgres.data_rows.SENT_BYTES", 1_000)
+    run_session(test)
+
+
 def test_a_message_above_the_limit_fails_only_its_statement() -> None:
     async def test(gateway: Gateway) -> None:
         client, large = gateway.connect(), "x" * (3 << 20)

@@ -29,7 +29,7 @@ from dsdb.sql.types.bulk_printing import print_in_bulk
 from dsdb.sql.types.list_printing import ListPrinter
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.styles.formats import Formats
-from dsdb.storage.encoding.row_arrow import array_to_datums, parts_of
+from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.python_source import Source, tuple_of
 
 COMPILED_COLUMNS_MAX = 64
@@ -113,12 +113,15 @@ def field_messages(
     kind: str, batch: pa.RecordBatch, types: Sequence[SqlType], formats: Formats, are_binary: Sequence[bool]
 ) -> list[Messages]:
     """Encode a batch that has rows and columns as messages with a length before each value.  Texts are UTF-8.  kind: their type."""
-    fields: list[pa.Array] = []
+    fields = [fixed_values(np.full(len(batch), _ROW_HEAD.pack(b" ", 0, len(types))))]
     for array, type_, is_binary in zip(batch.columns, types, are_binary, strict=True):
         values = encode_column(array, type_, formats, is_binary=is_binary).view(pa.binary())
         fields += fixed_values(pc.binary_length(values).fill_null(-1).to_numpy().astype(">i4")), values
-    rows = pc.binary_join_element_wise(bytes(HEAD_BYTES) + len(types).to_bytes(2, "big"), *fields, b"", null_handling="replace")
-    return with_heads(kind, *parts_of(rows.cast(pa.large_binary())))
+    # Taking the fields in the order of the rows is faster than `binary_join_element_wise`.  A NULL that is taken has no bytes.
+    order = np.add.outer(np.arange(len(batch), dtype=np.int32), np.arange(len(fields), dtype=np.int32) * len(batch))
+    _, offsets, data = pa.concat_arrays(fields).take(order.ravel()).buffers()
+    bounds = np.frombuffer(offsets, np.int32, order.size + 1)[:: len(fields)]
+    return with_heads(kind, bounds.astype(np.int64), np.frombuffer(data, np.uint8))
 
 
 def with_heads(kind: str, bounds: npt.NDArray[np.int64], data: npt.NDArray[np.uint8]) -> list[Messages]:
