@@ -87,7 +87,7 @@ def _replaced(text: str, old: Operand, new: Operand) -> str | None:
 def _bucket(value: str, low: str, high: str, count: str) -> str:
     """Print width_bucket.  DuckDB takes ascending bounds that are far from their limits."""
     is_common = f"{count} BETWEEN 1 AND 2000000000 AND -1e300 < {low} AND {low} < {high} AND {high} < 1e300 AND NOT isnan({value})"
-    within = f"least(CAST(floor(({value} - {low}) / ({high} - {low}) * {count}) AS INTEGER) + 1, {count})"
+    within = f"CAST(floor(({value} - {low}) / ({high} - {low}) * {count}) AS INTEGER) + 1"
     bucket = f"CASE WHEN {value} < {low} THEN 0 WHEN {value} >= {high} THEN {count} + 1 ELSE {within} END"
     python = f'"py width_bucket(float8,float8,float8,int4)"({value}, {low}, {high}, {count})'
     return f"CASE WHEN {is_common} THEN {bucket} WHEN {value} IS NOT NULL THEN {python} END"

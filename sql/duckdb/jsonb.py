@@ -213,7 +213,17 @@ def _extracted(document: str, path: str) -> str:
 def length(array: str) -> str:
     """Print jsonb_array_length."""
     template = "CASE WHEN starts_with({0}, '[') THEN CAST(json_array_length({0}) AS INTEGER) WHEN {0} IS NOT NULL THEN {1}({0}) END"
-    return once(lambda text: template.format(text, '"py jsonb_array_length(jsonb)"'), array)
+    python = '"py jsonb_array_length(jsonb)"'
+    if not isinstance(array, _Part) or array.as_text or any(step.may_miss for step in array.steps):
+        return once(lambda text: template.format(text, python), array)
+    steps, path = array.steps, _path(array.steps)
+
+    def checked(whole: str, count: str) -> str:
+        # DuckDB gives 0 also for a part that is no array.
+        is_wrong = f"CASE WHEN {count} = 0 THEN json_type({whole}, '{path}') <> 'ARRAY' END"
+        return f"CASE WHEN {is_wrong} THEN {python}({_exact(whole, steps, as_text=False)}) ELSE CAST({count} AS INTEGER) END"
+
+    return once(lambda whole: once(checked, whole, f"json_array_length({whole}, '{path}')"), array.document)
 
 
 def has_key(document: str, key: Operand) -> str | None:

@@ -73,7 +73,7 @@ def _width_bucket(value: float, low: float, high: float, count: int) -> int:
         return _check_int4(count + 1)
     # If the difference of the bounds overflows, halve them first.
     share = (value - low) / (high - low) if math.isfinite(high - low) else (value / 2 - low / 2) / (high / 2 - low / 2)
-    return min(int(share * count) + 1, count)  # the share may have been rounded up to 1
+    return _check_int4(int(share * count) + 1)
 
 
 _check_int4 = checked_integer("int4", lambda value: value)

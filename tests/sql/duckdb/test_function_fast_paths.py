@@ -81,6 +81,15 @@ def test_a_fast_path_gives_the_values_and_errors_of_python(key, code, values, li
         assert run(sql, type_, [value for value, _ in wanted], result) == [each for _, each in wanted], others
 
 
+def test_the_length_of_a_part_is_only_that_of_an_array(run):
+    jsonb, integer = type_of_code("jsonb"), type_of_code("int4")
+    sql = FAST_PATHS["jsonb_array_length(jsonb)"](FAST_PATHS["->(jsonb,text)"]("(v)", constant_operand("a", type_of_code("text"))))
+    assert run(sql, jsonb, ['{"a": [1, [2, 3]]}', '{"a": []}', "{}", "[1]", None], integer) == [2, 0, None, None, None]
+    for part in ("null", "1", '"[1]"', '{"b": 1}'):
+        with pytest.raises(duckdb.Error, match="22023"):
+            run(sql, jsonb, [f'{{"a": {part}}}'], integer)
+
+
 def test_initcap_of_a_column_is_that_of_its_values():
     chance, overload = random.Random(1), OVERLOADS["initcap(text)"]
     texts = [None, *["".join(chance.choices("azAZ09@[`{/: _\x10", k=length % 7)) for length in range(400)], ""]
