@@ -50,6 +50,7 @@ STEPS = (
     Step("beyond-memory", "bench.beyond_memory", 8, has_goals=True),
     Step("large-files", "bench.large_files", 1, has_goals=True),
     Step("tpch", "bench.tpch", 1),
+    Step("functions", "bench.functions", 3),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("frames", "bench.frames", 4),
     Step("dask", "bench.dask_partitions", 1),
