@@ -5,7 +5,6 @@ The functions whose arguments are plain `str` may use them several times, and th
 Not here: the fast paths of JSON (`jsonb`), and those that a format string can express, which stand with their overloads.
 """
 
-import re
 from collections.abc import Mapping
 from functools import partial
 
@@ -18,14 +17,14 @@ from dsdb.sql.functions.texts.regex import template_of
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.times import ISO_MOMENT
 from dsdb.sql.types.duckdb_operands import Operand, literal_of, once
-from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, TEXT, VARCHAR, VECTORS, SqlType, array_of
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 
 with deferrable_imports():
     from dsdb.sql.functions.texts.patterns.translation import Pattern, translate
 
 _DIRECTIVES = {"YYYY": "%Y", "MM": "%m", "DD": "%d", "HH24": "%H", "MI": "%M", "SS": "%S"}
-_JOINED_TYPES = (TypeName.TEXT, TypeName.VARCHAR, TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)
+_JOINED_TYPES = frozenset({each.name for each in (TEXT, VARCHAR, SMALLINT, INT, BIGINT)})
 _COMMON_YEARS = "BETWEEN '0001-01-01' AND '9999-12-31'"
 
 
@@ -93,14 +92,21 @@ def _bucket(value: str, low: str, high: str, count: str) -> str:
     return f"CASE WHEN {is_common} THEN {bucket} WHEN {value} IS NOT NULL THEN {python} END"
 
 
+def _strptime_format(pattern: str) -> str | None:
+    """Print DuckDB's form of a pattern that has each field from the year down to some unit once, and single separators."""
+    words, form = list[str](), ""
+    while word := next(filter(pattern.startswith, _DIRECTIVES), None):
+        rest = pattern.removeprefix(word)
+        separator = rest[:1] if rest[:1] in "-/.: " else ""
+        words.append(word)
+        form, pattern = form + _DIRECTIVES[word] + separator, rest.removeprefix(separator)
+    return quoted_text(form) if words and not pattern and sorted(words) == sorted([*_DIRECTIVES][: len(words)]) else None
+
+
 def _parsed_time(function: str, result: str, text: Operand, pattern: Operand) -> str | None:
     """Print to_date or to_timestamp.  DuckDB takes the texts that the pattern prints again.  result: converts the TIMESTAMP `t`."""
-    known = literal_of(pattern) or ""
-    pieces = re.findall(f"({'|'.join(_DIRECTIVES)})([-/.: ]?)", known)
-    has_largest_fields_once = sorted([word for word, _ in pieces]) == sorted([*_DIRECTIVES][: len(pieces)])
-    if not pieces or not has_largest_fields_once or "".join(map("".join, pieces)) != known:
+    if (form := _strptime_format(literal_of(pattern) or "")) is None:
         return None
-    form = quoted_text("".join([_DIRECTIVES[word] + separator for word, separator in pieces]))
     is_common = f"t BETWEEN '1000-01-01' AND '9999-12-31' AND strftime(t, {form}) = s"
     parsed = f'CASE WHEN {is_common} THEN {result} WHEN s IS NOT NULL THEN "py {function}(text,text)"(s, {pattern}) END'
     return once(lambda name: f"invoke(lambda s, t: {parsed}, {name}, try_strptime({name}, {form}))", text)
@@ -133,7 +139,7 @@ def _split(text: Operand, separator: Operand) -> str | None:
 def _joined(items: Operand, separator: Operand) -> str | None:
     """Print array_to_string with a constant separator.  DuckDB takes short arrays without a NULL, which have no `array_header`."""
     known, element = literal_of(separator), items.type.element
-    if known is None or element is None or element.name not in _JOINED_TYPES or items.type.name is not TypeName.ARRAY:
+    if known is None or element is None or element.name not in _JOINED_TYPES or items.type.name in VECTORS:
         return None
     python = f'"py array_to_string({array_of(SqlType(element.name))},text,text)"'
 
