@@ -138,6 +138,7 @@ class _Parser(DuckDBParser):
 
     _parse_expression = _noting_text(DuckDBParser._parse_expression)
     _parse_function = _noting_text(DuckDBParser._parse_function)
+    _parse_named_window = _noting_text(DuckDBParser._parse_named_window)
     _parse_types = _noting_text(DuckDBParser._parse_types)
 
     def _retreat(self, index: int) -> None:
@@ -265,8 +266,13 @@ def _check_tokens(text: str, tokens: Sequence[Token], nodes: Sequence[exp.Expr])
 
 def output_name(node: exp.Expr) -> str:
     """Return the name that DuckDB gives to an output without an alias.  Raises FeatureNotSupportedError."""
+    text, windows = _WRITTEN.get(node) or "", node.parent.args.get("windows") if node.parent else None
     try:
-        return str(duckdb.SQLExpression(_WRITTEN.get(node) or "").get_name())
+        if not windows:
+            return str(duckdb.SQLExpression(text).get_name())
+        # The name has the definitions of its windows.
+        query = f"(SELECT {text} WINDOW {', '.join(map(_WRITTEN.of, windows))})"
+        return str(duckdb.SQLExpression(query).get_name()).removeprefix("(SELECT ").removesuffix(")")
     except duckdb.Error:
         raise refusal(f"{construct_name(node)} without an alias") from None
 

@@ -20,3 +20,5 @@ DESCRIBE SELECT 1 a, 2 a
 SELECT 1 a UNION ALL SELECT 1.5 UNION ALL SELECT 'x'
 SELECT contains(l, NULL) FROM t
 SELECT list(id ORDER BY id)[2] FROM t
+SELECT id + 1, sum(i) OVER (w ORDER BY id), count(*) OVER w FROM t WINDOW w AS (PARTITION BY g)
+SELECT split(s, '')::text, split('', s), s::character varying FROM t

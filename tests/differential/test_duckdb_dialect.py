@@ -15,6 +15,7 @@ from tests.differential.duckdb_dialect import TABLES, query_of
 
 MISREAD = (
     "SELECT 0x1F",
+    "SELECT g, g AS h FROM t GROUP BY ROLLUP (g, h)",
     "SELECT ARRAY(SELECT 5)[1]",
     "SELECT id FROM t ORDER BY +1 DESC",
     "SELECT coalesce(*COLUMNS('g|i')) FROM u",

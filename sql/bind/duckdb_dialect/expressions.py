@@ -55,7 +55,7 @@ _OPERATORS: dict[type, str] = {
     exp.SimilarTo: "regexp_full_match",
 }
 _TYPES = {
-    **{name: name for name in ("BOOLEAN", "SMALLINT", "BIGINT", "FLOAT", "DOUBLE", "DATE", "TIME", "INTERVAL", "UUID", "JSON")},
+    **{name: name for name in ("BOOLEAN", "SMALLINT", "BIGINT", "FLOAT", "DOUBLE", "DATE", "TIME", "INTERVAL", "UUID", "JSON", "VARCHAR")},
     "INT": "INTEGER",
     "INT128": "HUGEINT",
     "TEXT": "VARCHAR",

@@ -197,6 +197,10 @@ def _group_clause(group: exp.Expr, outputs: Sequence[Column], scope: Scope, grou
         is_column = isinstance(node, exp.Column) and matching(scope.columns, node.name)
         return reference(scope.value(node) if is_column else _key(node, outputs, scope))
 
+    if group.find(exp.Rollup, exp.Cube, exp.GroupingSets):
+        shown = [each.value for each in outputs if each.value.has is Has.COLUMN]
+        if len(set(shown)) < len(shown):
+            raise refusal("a repeated output beside grouping sets")
     if not group.args.get("all"):
         return f" GROUP BY {', '.join(map(item, group.expressions))}"
     values = [each.value for each in outputs]

@@ -87,7 +87,7 @@ unicode ord (VARCHAR) INTEGER = CASE WHEN {0} = '' THEN -1 ELSE ascii({0}) END
 chr (INT) VARCHAR = chr({0})
 levenshtein (VARCHAR VARCHAR) BIGINT = levenshtein({0}, {1})
 string_split str_split split string_to_array (VARCHAR VARCHAR) VARCHAR[] =
-    CASE WHEN {0} = '' OR ({1} IS NULL AND {0} IS NOT NULL) THEN ARRAY[{0}] ELSE string_to_array({0}, nullif({1}, '')) END
+    CASE WHEN ({0} = '' AND {1} <> '') OR ({1} IS NULL AND {0} IS NOT NULL) THEN ARRAY[{0}] ELSE string_to_array({0}, nullif({1}, '')) END
 substring substr (VARCHAR INT) VARCHAR = CASE WHEN {1} < 0 THEN right({0}, - {1}) ELSE substr({0}, {1}) END
 substring substr (VARCHAR INT INT) VARCHAR = substr({0}, CASE WHEN {1} < 0 THEN length({0}) + {1} + 1 ELSE {1} END, {2})
 array_extract list_extract list_element (VARCHAR INT) VARCHAR = substr({0}, CASE WHEN {1} < 0 THEN length({0}) + {1} + 1 ELSE {1} END, 1)

@@ -64,7 +64,7 @@ _DOUBLE_TEXT = (
     "ELSE replace(lower(regexp_replace({0}::text, '^(-?[0-9]+)$', '\\1.0')), 'infinity', 'inf') END"
 )
 _ITEM_TEXT = (
-    r"""CASE WHEN {0} ~* '^$|^\s|\s$|^null$|[][{{}}(),:=''"]' """
+    r"""CASE WHEN {0} ~* '^$|^\s|\s$|^null$|[][{{}}(),:=\\''"]' """
     r"""THEN '''' || replace(replace({0}, '\', '\\'), '''', '\''') || '''' ELSE {0} END"""
 )
 ROUNDED = "CASE WHEN abs({0}) < 4.6e15 AND abs({0} - trunc({0})) = 0.5 THEN trunc({0}) + sign({0}) ELSE round({0}) END"
