@@ -181,7 +181,7 @@ def encode_vectorized(values: pa.Array, type_: SqlType) -> pa.Array | None:
 
 def fixed_values(numbers: npt.NDArray[np.generic]) -> pa.Array:
     """Return the bytes of each number as a binary value."""
-    offsets = np.arange(0, numbers.nbytes + 1, numbers.itemsize, np.int32)
+    offsets = np.arange(0, numbers.nbytes + 1, numbers.itemsize, dtype=np.int32)
     return pa.Array.from_buffers(pa.binary(), len(numbers), [None, pa.py_buffer(offsets), pa.py_buffer(numbers.view(np.uint8))])
 
 

@@ -47,7 +47,7 @@ def _pivot(node: exp.Expr, source: Source, scope: Scope) -> Query:
     if math.prod(map(len, cases)) * len(aggregates) > PIVOT_COLUMNS_MAX:
         raise ProgramLimitError(f"PIVOT makes at most {PIVOT_COLUMNS_MAX} columns", hint="List the values with IN.")
     cells = []
-    for *chosen, aggregate in product(*cases, aggregates):
+    for chosen, aggregate in product(product(*cases), aggregates):
         suffix = [aggregate.alias or output_name(aggregate)] if aggregate.alias or len(aggregates) > 1 else []
         value = replace(scope, cell=[each.value.sql for each in chosen]).value(aggregate.unalias())
         cells.append(Column("_".join([each.name for each in chosen] + suffix), value))

@@ -208,7 +208,7 @@ def _takes(parameter: str, value: Value) -> bool:
 
 def resolve(name: str, arguments: Sequence[Value]) -> tuple[str, str, list[Value]]:
     """Return the template of a call, its type, and its converted arguments.  Raises FeatureNotSupportedError."""
-    for parameters, result, template in SCALARS.get(name) or AGGREGATES.get(name, ()):
+    for parameters, result, template in SCALARS.get(name) or AGGREGATES.get(name) or ():
         if len(parameters) != len(arguments) or not all(map(_takes, parameters, arguments)):
             continue
         pairs = list(zip(parameters, arguments))
