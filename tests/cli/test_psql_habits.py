@@ -80,6 +80,7 @@ def shell(*words, text=""):
         *[(f"{flags} -c 'TABLE t'", "") for flags in ("", "-t", "-A", "-AtF,", "-Ax", "--csv -t", "-P null=- -P format=unaligned")],
         ("-Ac 'SET lock_timeout = 0; TABLE t LIMIT 0; SELECT 1' -f - -c '\\echo last'", "SELECT 2"),
         ('-qAt -v "who=O\'Hara;"', "SET lock_timeout = 0; nonsense \\r\nSELECT :'who'"),
+        ('-v AUTOCOMMIT=on -P "null=it\'s"', "TABLE t"),
         ("", SCRIPT),
     ],
 )
@@ -96,6 +97,8 @@ def test_the_output_is_that_of_psql(url, flags, text):
         (["-c", "DELETE FROM t; SELECT 1 / 0"], "division by zero"),
         (["-c", "DELETE FROM t; \\x"], "Use -e"),
         (["-1", "-c", "DELETE FROM t", "-c", "\\nonsense"], "no command"),
+        (["-1", "-c", "DELETE FROM t", "-c", "\\c defaultdb", "-c", "DELETE FROM t"], "transaction of -1"),
+        (["-l", "-e", "SELECT 1 / 0"], "division by zero"),
         (["-e", "TABLE t \\gset"], "got several"),
         (["-e", "SELECT 'nonsense', 'DELETE FROM t' \\gexec"], "42601"),
         (["-e", "\\if :unset\n\\else\nDELETE FROM t;\n\\endif"], "expects true or false"),
@@ -153,3 +156,7 @@ def test_file_names_are_completed_where_statements_take_them(url, tmp_path):
         assert completed(before) == ["''s.csv", "ems/"], before
     assert completed("SELECT * FROM t WHERE s = ") == completed("SET a TO ") == []
     running.close()
+
+
+def test_h_without_a_host_shows_the_help_and_runs_nothing(url):
+    assert shell(url, "-h", "-e", "SELECT 1").stdout.startswith("Usage:")

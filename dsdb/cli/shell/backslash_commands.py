@@ -499,7 +499,7 @@ class MetaCommands:
             return self._say("\n".join(known) or "No variable is set.")
         if not name.isidentifier():
             return self._fail(f"{name!r} cannot be a variable: expected letters, digits and _")
-        if name == "AUTOCOMMIT" and value.strip().lower() not in ("on", "1", "true"):
+        if name == "AUTOCOMMIT" and not SWITCHES.get(_unquoted(value.strip()).lower()):
             return self._fail("each statement commits at once: type BEGIN for a transaction")
         value = value.strip()
         if len(value) > 1 and value[0] == value[-1] == "'":
@@ -560,7 +560,7 @@ class MetaCommands:
             return self._set_separator(value.strip())
         value = value.strip().strip("'")
         if name == "null":
-            view.null = value
+            view.null = value.replace("''", "'")
         elif name == "pager" and value in ("on", "off"):
             view.is_paged = value == "on"
         elif name == "format" and value in (*FORMATS, "aligned"):

@@ -45,12 +45,13 @@ class _OrderedCommand(click.Command):
     """Records where -f stands among the -c flags, which click does not tell."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        names = [each.name for each in self.make_parser(ctx).parse_args(list(args))[2]]
+        values, _, order = self.make_parser(ctx).parse_args(list(args))
+        names = [each.name for each in order]
         if names.count("file") > 1:
             click.echo("WARNING: only the last -f is run; for several files, repeat -c '\\i FILE'", err=True)
         ctx.params["commands_before_file"] = names[: [*names, "file"].index("file")].count("commands")
         # Without a host, -h asks for help, as in all other commands.
-        return super().parse_args(ctx, ["--help"] if "host" in names and args[-1] == "-h" else args)
+        return super().parse_args(ctx, ["--help"] if "host" in names and not isinstance(values["host"], str) else args)
 
 
 @click.command("sql", cls=_OrderedCommand)
@@ -92,7 +93,7 @@ def sql_command(
         url = options.pop("dbname")
     elif options.keys() & {"host", "port", "user"} and not {*":/@="} & {*url} and "dbname" not in options:
         url, options["dbname"] = DEFAULT_URL, url  # as in `psql -h host shop`
-    statements = ("\\l",) if given["lists"] else statements
+    statements = ("\\l", *statements) if given["lists"] else statements
     output_format = "csv" if given["csv"] else "unaligned" if given["no_align"] else output_format
     flags = PsqlFlags(*[given[name] for name in PsqlFlags._fields])
     sys.exit(run_shell(url, statements=statements, file=file, output_format=output_format, encoding=encoding, options=options, flags=flags))
@@ -178,6 +179,7 @@ def _run_script(shell: "Shell", meta: "MetaCommands", statements: tuple[str, ...
 
     if flags.single_transaction:
         shell.connection.execute("BEGIN")
+        shell.is_single_transaction = True
     try:
         is_done = (
             all(shell.run_lines(io.StringIO(text + "\n"), meta.run) for text in statements)

@@ -149,6 +149,8 @@ class Shell:
         self.view = TableView()
         self.is_quiet = False
         """Whether command tags and confirmations are left out."""
+        self.is_single_transaction = False
+        """Whether the whole script is one transaction, as with -1."""
         self.conditionals = Conditionals()
         """Those of the script that runs, or of the prompt."""
         self.last_error: Error | None = None
@@ -163,6 +165,8 @@ class Shell:
 
     def change_database(self, name: str) -> None:
         """Reconnect to another database.  Raises Error."""
+        if self.is_single_transaction:
+            raise ProgrammingError("\\c would roll back the transaction of -1", sqlstate="25001", hint="Name the database with -d.")
         connection = self.connection.clone(name)
         self.connection.close()
         self.target, self.connection = msgspec.structs.replace(self.target, database=name), connection
