@@ -66,6 +66,7 @@ _OF_CLUSTERS = (
 )
 """Options that an embedded database does not have."""
 _OPTIONS = ("autocommit", "paramstyle", "connect_timeout", "user", "password", "dbname", "options", *_OF_CLUSTERS, *_SETTINGS)
+_ENCODING_HINT = "In a password, write %2F for /, %3F for ? and %26 for &."
 
 
 class KnownNodes(msgspec.Struct):
@@ -170,14 +171,24 @@ def _pairs_of_url(text: str) -> dict[str, str]:
     netloc, _, path = rest.partition("/")
     name, _, addresses = netloc.rpartition("@")
     user, _, password = name.partition(":")
-    hosts, ports = zip(*[_parse_host(unquote(address)) for address in addresses.split(",")])
+    options = dict(parse_qsl(query, keep_blank_values=True))
+    # A sign that is not encoded cuts a password in two, and an error must quote neither part.
+    may_be_cut = ":" in netloc and "@" in path + query
+    if (may_be_cut or "password" in options) and options.keys() - {*_OPTIONS}:
+        raise InterfaceError("the URL has an unknown option", hint=f"{_ENCODING_HINT}  Known are {', '.join(_OPTIONS)}.")
+    try:
+        hosts, ports = zip(*[_parse_host(unquote(address)) for address in addresses.split(",")])
+    except InterfaceError:
+        if not may_be_cut:
+            raise
+        raise InterfaceError("the URL has no host and port that can be read", hint=_ENCODING_HINT) from None
     return {
         "host": ",".join(hosts),
         "port": "" if set(ports) == {DEFAULT_PORT} else ",".join(map(str, ports)),
         "user": unquote(user),
         "password": unquote(password),
         "dbname": unquote(path),
-        **dict(parse_qsl(query, keep_blank_values=True)),
+        **options,
     }
 
 

@@ -155,3 +155,10 @@ def test_a_long_line_is_cut_and_a_password_is_not_shown(ours):
     with pytest.raises(errors.SyntaxError) as caught:
         ours.execute("CREATE ROLE ann PASSWORD 'secret' (")
     assert "secret" not in "".join(traceback.format_exception_only(caught.value))
+
+
+@pytest.mark.parametrize("rest", ["ann:secret/x@a/shop", "ann:secret?x@a", "ann:1?secret@a", "a?password=x&secret"])
+def test_an_error_quotes_no_part_of_a_password_that_is_not_encoded(rest):
+    with pytest.raises(dsdb.InterfaceError, match="%2F") as caught:
+        parse_target(f"postgresql://{rest}")
+    assert "secret" not in "".join(traceback.format_exception(caught.value))
