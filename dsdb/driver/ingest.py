@@ -97,7 +97,8 @@ def ingest(
     if not isinstance(data, text_rows.GuessedSource):
         source = TableSource(data, what="what is ingested", index=index, keep_types=keep_types, truncate_nanoseconds=truncate_nanoseconds)
     makes_types = keep_types and mode not in _OF_EXISTING
-    kept = (lambda owner: KeptTypes(data, source.arrow_schema, source.table, qualifier, owner)) if makes_types else None
+    of_types = "" if schema == "pg_temp" else qualifier  # types cannot be temporary
+    kept = (lambda owner: KeptTypes(data, source.arrow_schema, source.table, of_types, owner)) if makes_types else None
     retries = Retries(ATTEMPTS_MAX, _PAUSE_SECONDS)
     while True:
         given = Given(source, progress=progress)

@@ -217,10 +217,15 @@ def _is_given(variables: dict[str, Any], name: str) -> bool:
 def _value_of(variables: dict[str, Any], name: str) -> Any:
     """Return the variable with a name, if it is a table.  SQL folds names to lower case, so a single match in another case also counts."""
     value = variables.get(name)
-    if value is not None and is_table(value):
+    if value is not None and _counts_as_table(value):
         return value
-    close = [key for key in variables if key.lower() == name and is_table(variables[key])]
+    close = [key for key in variables if key.lower() == name and _counts_as_table(variables[key])]
     return variables[close[0]] if len(close) == 1 else None
+
+
+def _counts_as_table(value: object) -> bool:
+    """A cursor does not count: it is often named after the relation that it has read, and must not hide that."""
+    return is_table(value) and not type(value).__module__.startswith("dsdb.")
 
 
 def _tables_in(sql: str, parameters: Sequence[Any] = ()) -> "list[TableRead]":

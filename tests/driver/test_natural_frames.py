@@ -221,3 +221,16 @@ def test_the_async_driver_has_the_same_frames() -> None:
                 assert (await getattr(cursor, method)(exact=True))["x"].to_numpy().sum() == 22_575
 
     asyncio.run(run())
+
+
+def test_a_cursor_in_a_variable_hides_no_relation(connection: Connection) -> None:
+    pg_database = connection.execute("SELECT datname FROM pg_database")
+    assert pg_database.fetchall() == connection.execute("SELECT datname FROM pg_database").fetchall()
+
+
+def test_a_temporary_table_keeps_the_order_of_categories_or_refuses_it(connection: Connection) -> None:
+    rising, falling = [pd.DataFrame({"grade": pd.Categorical([2, 1], order, ordered=True)}) for order in ([1, 2], [2, 1])]
+    with pytest.raises(dsdb.NotSupportedError, match='column "grade"'):
+        connection.cursor().adbc_ingest("grades", falling, keep_types=True, temporary=True)
+    connection.cursor().adbc_ingest("grades", rising, keep_types=True, temporary=True)
+    assert connection.execute("TABLE grades").df()["grade"].dtype == rising["grade"].dtype

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 
+from dsdb.errors import NotSupportedError
 from dsdb.sql.rows.arrow_input import is_list, type_of_arrow
 from dsdb.sql.rows.nested_values import JSON_TEXTS
 from dsdb.sql.text.names import quoted_name, quoted_text
@@ -66,6 +67,7 @@ class KeptTypes:
                 words = "ordered" if field.type.ordered else "category"
                 self.columns.append(self._define("TYPE", words, f"ENUM ({', '.join(map(quoted_text, labels))})"))
             else:
+                _check_order(field, table)
                 self.columns.append(self._type(field.type, _family(dtype, field.type) if "pandas" in libraries else ""))
 
     def _type(self, kind: pa.DataType, family: str = "") -> str:
@@ -126,6 +128,15 @@ def _labels(field: pa.Field, dtype: Any, table: pa.Table | None) -> list[str] | 
     # Only an enum keeps an order, so the node refuses ordered labels that are too long.
     fits = len(labels) <= LABELS_MAX and all(len(label.encode()) <= LABEL_BYTES_MAX for label in labels)
     return labels if fits or field.type.ordered else None
+
+
+def _check_order(field: pa.Field, table: pa.Table | None) -> None:
+    """Refuse ordered categories that would come back in another order: without an enum, they are sorted by their values."""
+    if not (pa.types.is_dictionary(field.type) and field.type.ordered):
+        return
+    if table is None or not all(chunk.dictionary.equals(chunk.dictionary.sort()) for chunk in table[field.name].chunks):
+        hint = "Give a whole frame or table, whose ordered categories are texts or ascend."
+        raise NotSupportedError(f'the order of the categories of column "{field.name}" cannot be kept', sqlstate="0A000", hint=hint)
 
 
 def _family(dtype: Any, kind: pa.DataType) -> str:
