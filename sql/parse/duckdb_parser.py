@@ -43,7 +43,7 @@ Join: this on using side kind method
 With: expressions recursive
 CTE: this alias materialized
 TableAlias: this columns
-TableSample: method size
+TableSample: method size percent
 Lateral: this alias ordinality
 Alias PivotAlias: this alias
 Unnest: expressions alias offset
@@ -55,7 +55,7 @@ Fetch: direction count limit_options
 LimitOptions: rows
 Window: this alias over partition_by order spec
 WindowSpec: kind start start_side end end_side exclude
-Insert: this expression by_name conflict returning with_
+Insert: this expression by_name alternative conflict returning with_
 OnConflict: expressions action conflict_keys where
 Update: this expressions from_ where returning with_
 Delete: this using where returning with_
@@ -91,9 +91,9 @@ _KEYWORDS = """
 all and any array as asc at between by case cast conflict cube current_date current_timestamp current_user delete desc describe distinct
 else end escape except exclude exists extract false fetch filter first for from group grouping having if ignore ilike in include insert
 intersect interval into is isnull join lambda last lateral like limit materialized name not notnull null nulls offset on only or order
-ordinality partition pivot pivot_longer pivot_wider position qualify recursive rename replace respect returning rollup row rows sample
-select set sets similar some substring summarize table then time to trim true try_cast union unknown unnest unpivot update using value
-values when where window with within zone
+ordinality partition percent pivot pivot_longer pivot_wider position qualify recursive rename replace respect returning rollup row rows
+sample select set sets similar some substring summarize table then time to trim true try_cast union unknown unnest unpivot update using
+value values when where window with within zone
 """
 _LEVELS = (
     *("JSONExtract", "Or", "And", "Not", "Is NullSafeEQ NullSafeNEQ", "EQ NEQ LT LTE GT GTE", "In Between Like ILike SimilarTo Escape"),

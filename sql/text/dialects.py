@@ -32,7 +32,7 @@ _VALUES = re.compile(r'insert\s+into\s[\w\s.,"#()]+?\bvalues\s*\(', re.IGNORECAS
 _CONSTANTS = re.compile(rf"{MASKED_STRING}|[\s\d(),.?$]+|(?<=[(,\s])-(?=\d)|\b(?:null|true|false|default)\b", re.IGNORECASE)
 _OF_DUCKDB = re.compile(
     r"""(?:^|\bas)\s*(?:from|summarize|describe)\b | \b(?:qualify|(?:un)?pivot|asof|lambda)\b | \*\s*(?:exclude|replace|rename)\b
-    | \b(?:(?:group|order)\s+by\s+all|(?:semi|anti)\s+join|(?:union|all)\s+by\s+name|using\s+sample|ignore\s+nulls)\b
+    | \b(?:(?:group|order)\s+by\s+all|(?:semi|anti)\s+join|(?:union|all)\s+by\s+name|using\s+sample|ignore\s+nulls|insert\s+or)\b
     | // | \*\* | \binterval\s+\d | ,\s*from\b | \bcount\(\)
     | \b(?:median|quantile\w*|arg_?m(?:ax|in)|m(?:ax|in)_by|count_if|list|list_\w+|columns|try_cast|str[fp]time|date_?diff|time_bucket
         |str(?:ing)?_split|regexp_extract|range|ifnull|len|year|month|dayname|monthname|epoch|epoch_ms|contains)\(""",
@@ -49,14 +49,18 @@ def follows_dialect(statement: str) -> bool:
     """Tell whether the setting applies to a statement.
 
     Drivers and tools query the catalogue in PostgreSQL's dialect, whatever their user has set.
-    An INSERT of constants needs no translation.
+    An INSERT of constants needs no translation, unless PostgreSQL would fold the names of its columns.
     """
     words = masked(statement)
     if REPLACED_TABLE.match(words):
         return True
     if not _HEAD.match(words) or (_CATALOG.search(words) and not _OF_DUCKDB.search(words)):
         return False
-    if (values := _VALUES.match(words)) and not _CONSTANTS.sub("", words[values.end() :]):
+    if (
+        (values := _VALUES.match(words))
+        and not re.search("[A-Z]", values[0].partition("(")[2].partition(")")[0])
+        and not _CONSTANTS.sub("", words[values.end() :])
+    ):
         return False
     comments = (statement[part.start : part.end] for part in parts_of(statement) if part.kind is not Kind.STRING)
     return "/* dialect: postgresql */" not in comments

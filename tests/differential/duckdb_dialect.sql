@@ -22,3 +22,14 @@ SELECT contains(l, NULL) FROM t
 SELECT list(id ORDER BY id)[2] FROM t
 SELECT id + 1, sum(i) OVER (w ORDER BY id), count(*) OVER w FROM t WINDOW w AS (PARTITION BY g)
 SELECT split(s, '')::text, split('', s), s::character varying FROM t
+SELECT even(x), hex(i), hex(b), hex(s), yearweek(d) FROM t
+SELECT id, unnest(l), generate_subscripts(l, 1) FROM t
+SELECT count(DISTINCT (g, f)), count((g, f)) FROM t
+SELECT format('{:.2f} {:.1f}', x, n), printf('%.1f', x / 100) FROM t
+SELECT date_sub('month', a.d, b.ts), date_sub('year', a.ts, b.d), date_sub('hour', a.d, b.ts) FROM t a, t b
+SELECT (SELECT count(*) FROM t USING SAMPLE 100%) a, (SELECT count(*) FROM t USING SAMPLE 0 PERCENT (bernoulli)) b
+CREATE TABLE keyed (a int, b int, c int, e int, PRIMARY KEY (b, a)); INSERT OR IGNORE INTO keyed VALUES (1, 1, 1, 1), (1, 1, 2, 2); FROM keyed
+INSERT OR REPLACE INTO keyed (a, b, c) VALUES (1, 1, 5), (1, 2, 6); FROM keyed
+INSERT INTO keyed VALUES (1, 2, 3, 4) ON CONFLICT DO UPDATE SET e = c + excluded.e; FROM keyed
+CREATE TEMP TABLE cased AS SELECT 1 AS MyId; INSERT INTO cased (MyId) VALUES (2); FROM cased
+SELECT i, printf('%.2f', i / 200) FROM range(-30, 30) r(i)

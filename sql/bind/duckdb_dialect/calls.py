@@ -106,6 +106,9 @@ def call(node: exp.Expr, scope: Scope) -> Value:
         clauses.distinct, nodes[:1] = "DISTINCT ", nodes[0].expressions
     if name == "count" and nodes == [exp.Star()]:
         nodes = []
+    if name == "count" and len(nodes) == 1 and isinstance(nodes[0], exp.Tuple):
+        fields = [settled(rows.value(each)) for each in nodes[0].expressions]
+        return _aggregate(name, [combined(f"ROW({listed(fields)})", "record", fields)], clauses)
     if name in _QUANTILES and len(nodes) == 2 and isinstance(nodes[1], exp.Array):
         return _quantiles(name, rows.value(nodes[0]), list(map(rows.value, nodes[1].expressions)), clauses)
     if name in AGGREGATES or name in _QUANTILES:

@@ -217,13 +217,27 @@ def _concat(name: str, *values: Value) -> Value:
     return combined(f"{name}({listed(_texts(values))})", "VARCHAR", values)
 
 
+def _fixed_point(value: Value, places: int) -> Value:
+    """Print a DOUBLE as C does.  One with too many digits fails in a cast."""
+    scale, high = f"1e{places}::float8", "{0}::real::float8"
+    # The product may only seem to be a half.  Those of the high and the low bits are exact, and give its error.
+    error = f"{high} * {scale} - {{1}} + ({{0}} - {high}) * {scale}"
+    template = f"round({{1}} + CASE WHEN {{1}} - floor({{1}}) = 0.5 THEN sign({error}) / 4 ELSE 0 END)::bigint"
+    units = filled(template, "BIGINT", value, filled(f"{{0}} * {scale}", "DOUBLE", value))
+    text = f"CASE WHEN {{0}}::text LIKE '-%' THEN '-' ELSE '' END || (abs({{1}}) * 1e-{places})::numeric(38,{places})::text"
+    check = f"CASE WHEN abs({{0}}) >= 1e{14 - places} THEN 'too long to format: ' || {{0}}::text END::int::text"
+    return filled(f"coalesce({check}, {text})", "VARCHAR", value, units)
+
+
 def _format(field: str, template: Value, *values: Value) -> Value:
     pieces = re.split(f"({field})", constant(template, "a format"))
     if len(pieces) != 2 * len(values) + 1 or re.search("%" if "%" in field else "[{}]", "".join(pieces[::2])):
         raise refusal(f"the format {template.sql}")
     parts = [string(pieces[0])]
     for value, mark, after in zip(map(settled, values), pieces[1::2], pieces[2::2]):
-        if value.type not in {"%d": INTEGERS, "%s": ("VARCHAR",)}.get(mark, (*INTEGERS, *MOMENTS, "VARCHAR", "BOOLEAN")):
+        if "f" in mark and value.kind in ("DOUBLE", "DECIMAL"):
+            value = _fixed_point(cast(value, "DOUBLE"), int(mark.strip("%{:.f}")))
+        elif "f" in mark or value.type not in {"%d": INTEGERS, "%s": ("VARCHAR",)}.get(mark, (*INTEGERS, *MOMENTS, "VARCHAR", "BOOLEAN")):
             raise refusal(f"formatting {value.type} by {mark}")
         parts += (value, string(after))
     return _joined(*parts)
@@ -398,6 +412,16 @@ def _date_diff(part: Value, start: Value, end: Value) -> Value:
     return filled("{0} - {1}", "BIGINT", *[filled(f"floor({units})::bigint", "BIGINT", each) for each in ends])
 
 
+def _date_sub(part: Value, start: Value, end: Value) -> Value:
+    """Count the complete units between two times."""
+    name, ends = _part(part, [*_MONTHS, *_SECONDS]), [argument(each, "TIMESTAMP") for each in (start, end)]
+    if name in _SECONDS:
+        return filled(f"div(extract(epoch FROM {{1}} - {{0}}), {_SECONDS[name]})::bigint", "BIGINT", *ends)
+    forward, backward = "{2} - ({0} + {2} * interval '1 month' > {1})::int", "{2} + ({1} - {2} * interval '1 month' > {0})::int"
+    template = f"CASE WHEN {{0}} <= {{1}} THEN {forward} ELSE {backward} END / {_MONTHS[name]}"
+    return filled(template, "BIGINT", *ends, _date_diff(string("month"), start, end))
+
+
 def _time_bucket(width: Value, value: Value) -> Value:
     found = re.fullmatch(r"([1-9]\d{0,8}) ?([a-z]+?)s?", constant(width, "a width").lower())
     if found is None or value.type not in MOMENTS:
@@ -468,6 +492,7 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     **dict.fromkeys(("date_part", "datepart"), _date_part),
     **dict.fromkeys(("date_trunc", "datetrunc"), _date_trunc),
     **dict.fromkeys(("date_diff", "datediff"), _date_diff),
+    **dict.fromkeys(("date_sub", "datesub"), _date_sub),
     **dict.fromkeys(("list_value", "list_pack"), _list),
     **dict.fromkeys(("regexp_split_to_array", "string_split_regex", "str_split_regex"), _regexp_split),
     "mod": partial(_arithmetic, "%"),
@@ -478,8 +503,8 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     ),
     "nullif": _nullif,
     "||": _joined,
-    "format": partial(_format, r"\{\}"),
-    "printf": partial(_format, "%[sd]"),
+    "format": partial(_format, r"\{(?::\.[1-9]f)?\}"),
+    "printf": partial(_format, r"%(?:[sd]|\.[1-9]f)"),
     "split_part": _split_part,
     "array_to_string": _array_to_string,
     "regexp_matches": partial(_matches, "%s"),

@@ -175,11 +175,15 @@ def _select(node: exp.Select, outer: Scope) -> Query:
 
 
 def _sampled(source: Source, sample: exp.Expr, scope: Scope) -> Source:
-    if sample.text("method").upper() != "RESERVOIR" or not sample.text("size").isdecimal():
-        raise refusal("a sample other than a number of rows")
+    method, size, percent = sample.text("method").upper(), sample.text("size"), sample.text("percent")
+    if method == "RESERVOIR" and size.isdecimal():
+        choice = f"{where_clause(sample, scope, source.conditions)} ORDER BY random() LIMIT {size}"
+    elif method in ("SYSTEM", "BERNOULLI") and percent.replace(".", "", 1).isdecimal():
+        choice = where_clause(sample, scope, (*source.conditions, f"random() * 100 < {percent}"))
+    else:
+        raise refusal("this kind of sample")
     scope.translation.volatile_calls += 1
-    clauses = f"FROM {source.sql}{where_clause(sample, scope, source.conditions)} ORDER BY random() LIMIT {sample.text('size')}"
-    rows = scope.source(select(source.columns, clauses))
+    rows = scope.source(select(source.columns, f"FROM {source.sql}{choice}"))
     return Source(rows.sql, [old._replace(value=new.value) for old, new in zip(source.columns, rows.columns)])
 
 

@@ -63,6 +63,9 @@ atan2 (DOUBLE DOUBLE) DOUBLE = atan2({0}, {1})
 pi random () DOUBLE = {name}()
 gcd lcm (BIGINT BIGINT) BIGINT = {name}({0}, {1})
 factorial (INT) HUGEINT = factorial({0})::numeric(38,0)
+even (DOUBLE) DOUBLE = CASE WHEN {0} < 0 THEN floor({0} / 2) ELSE ceil({0} / 2) END * 2
+hex to_hex (VARCHAR) VARCHAR = upper(encode(convert_to({0}, 'UTF8'), 'hex'))
+hex to_hex (BIGINT) VARCHAR = upper(to_hex({0}))
 isnan (DOUBLE) BOOLEAN = {0} = 'nan'
 isinf (DOUBLE) BOOLEAN = abs({0}) = 'inf'
 isfinite (DOUBLE) BOOLEAN = abs({0}) < 'inf'
@@ -114,6 +117,7 @@ list_first (T[]) T = {0}[1]
 list_last (T[]) T = {0}[cardinality({0})]
 list_unique array_unique (T[]) BIGINT = CASE WHEN {0} IS NOT NULL THEN (SELECT count(DISTINCT item) FROM unnest({0}) items(item)) END
 unnest (T[]) T = unnest({0})
+generate_subscripts (T[] INT) BIGINT = generate_subscripts({0}, {1})
 now get_current_timestamp transaction_timestamp () TIMESTAMPTZ = now()
 today current_date () DATE = current_date
 make_date (INT INT INT) DATE = make_date(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2})
@@ -121,6 +125,7 @@ make_time (INT INT INT) TIME = make_time({0}, {1}, {2})
 make_timestamp (INT INT INT INT INT DOUBLE) TIMESTAMP = make_timestamp(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2}, {3}, {4}, {5})
 to_timestamp (DOUBLE) TIMESTAMPTZ = to_timestamp({0})
 last_day (TIMESTAMP) DATE = (date_trunc('month', {0}) + interval '1 month')::date - 1
+yearweek (TIMESTAMP) BIGINT = date_part('isoyear', {0}) * 100 + date_part('week', {0})
 age (TIMESTAMP TIMESTAMP) INTERVAL = age({0}, {1})
 date_add (TIMESTAMP INTERVAL) TIMESTAMP = {0} + {1}
 epoch_ms (BIGINT) TIMESTAMP = timestamp '1970-01-01' + {0} / 1000 * interval '1 second' + {0} % 1000 * interval '1 millisecond'

@@ -14,7 +14,7 @@ from dsdb.sql.bind.duckdb_dialect.values import cast
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.duckdb_parser import parse_duckdb, refusal
 from dsdb.sql.text.dialects import REPLACED_TABLE, head_of, with_numbered_parameters
-from dsdb.sql.text.names import quoted_name
+from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked, unquoted, written
 
 TEXT_CHARS_MAX = 256 << 10
@@ -81,10 +81,11 @@ def _write(node: exp.Expr, outer: Scope) -> str:
     others = [source_of(each, outer) for each in ([node.args["from_"].this] if node.args.get("from_") else node.args.get("using") or ())]
     scope, tables = outer.inner([column for each in (target, *others) for column in each.columns]), ", ".join([each.sql for each in others])
     if isinstance(node, exp.Insert):
-        sql = f"INSERT INTO {target.sql} {_inserted(node, target, outer)}"
-        if conflict := node.args.get("conflict"):
+        names, rows = _inserted(node, target, outer)
+        sql = f"INSERT INTO {target.sql} ({', '.join(map(quoted_name, names))}) {rows}"
+        if conflict := _conflict(node, names):
             excluded = [each._replace(is_hidden=True) for each in outer.aliased(stored, "excluded", ()).columns]
-            sql += _on_conflict(conflict, target, outer.inner([*target.columns, *excluded]))
+            sql += _on_conflict(conflict, stored.sql, target, outer.inner([*target.columns, *excluded]))
     elif isinstance(node, exp.Update):
         sql = f"UPDATE {target.sql} SET {_assignments(node, target, scope)}{tables and ' FROM '}{tables}{where_clause(node, scope)}"
     else:
@@ -109,7 +110,7 @@ def _assignments(node: exp.Expr, target: Source, scope: Scope) -> str:
     return ", ".join([f"{quoted_name(column.name)} = {_assigned(value, column, scope)}" for column, value in pairs])
 
 
-def _inserted(node: exp.Insert, target: Source, scope: Scope) -> str:
+def _inserted(node: exp.Insert, target: Source, scope: Scope) -> tuple[list[str], str]:
     columns, rows = [_column(target, each.name) for each in node.this.expressions] or target.columns, node.expression
     if rows is None:
         raise refusal("INSERT without rows")
@@ -122,10 +123,33 @@ def _inserted(node: exp.Insert, target: Source, scope: Scope) -> str:
         query = scope.query(rows)
         columns = [_column(target, name) for name in query.names] if node.args.get("by_name") else columns
         sql = converted(query, [each.value.type for each in columns], scope).sql
-    return f"({', '.join([quoted_name(each.name) for each in columns])}) {sql}"
+    return [each.name for each in columns], sql
 
 
-def _on_conflict(node: exp.Expr, target: Source, scope: Scope) -> str:
+def _conflict(node: exp.Insert, names: Sequence[str]) -> exp.Expr | None:
+    """Return its ON CONFLICT, for which OR REPLACE and OR IGNORE are short.  names: of the inserted columns."""
+    clause: exp.Expr | None = node.args.get("conflict")
+    if not (word := node.text("alternative").upper()):
+        return clause
+    if clause or word not in ("REPLACE", "IGNORE"):
+        raise refusal(f"this form of INSERT OR {word}")
+    changes = [exp.EQ(this=exp.column(name), expression=exp.column(name, "excluded")) for name in names]
+    return exp.OnConflict(expressions=changes if word == "REPLACE" else [])
+
+
+def _only_key(table: str, scope: Scope) -> str:
+    query = f"""SELECT indexrelid::text, coalesce(attname::text, '') FROM pg_catalog.pg_index
+        LEFT JOIN pg_catalog.pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+        WHERE indisunique AND indrelid = {quoted_text(table)}::regclass ORDER BY 1, 2"""
+    columns = scope.translation.ask(query, Wanted.ROWS)
+    if len({index for index, _ in columns}) != 1 or not columns[0][1]:
+        raise refusal("replacing rows without ON CONFLICT (columns), in a table with no key or several,")
+    return ", ".join([quoted_name(name) for _, name in columns])
+
+
+def _on_conflict(node: exp.Expr, table: str, target: Source, scope: Scope) -> str:
     keys = ", ".join([quoted_name(_column(target, each.this.name).name) for each in node.args.get("conflict_keys") or ()])
+    if node.expressions and not keys:
+        keys = _only_key(table, scope)
     action = f"UPDATE SET {_assignments(node, target, scope)}" if node.expressions else "NOTHING"
     return f" ON CONFLICT {keys and f'({keys})'} DO {action}{where_clause(node, scope)}"
