@@ -20,6 +20,8 @@ _OF_ONE_ROW = (
     *(exp.Cast, exp.DataType, exp.DataTypeParam, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Neg, exp.DPipe),
 )
 """Nodes that give one value for each row.  Only the catalogue knows that of a call, which may be an aggregate or return a set."""
+_ROW_FUNCTIONS = ("to_json", "to_jsonb", "row_to_json", "concat", "count", "array_agg", "json_agg", "jsonb_agg")
+"""`t.count` means `count(t)` if there is no such column."""
 
 
 class Constant(msgspec.Struct, frozen=True):
@@ -107,7 +109,7 @@ def _takes_all_columns(node: exp.Expr) -> bool:
         return not isinstance(node.parent, exp.Count | exp.Anonymous)
     if isinstance(node, exp.Anonymous):
         return node.name.lower() == "columns"
-    return isinstance(node, exp.Columns | exp.PositionalColumn | exp.Pivot | exp.Summarize | exp.Describe)
+    return isinstance(node, exp.Columns | exp.PositionalColumn | exp.Pivot | exp.Summarize | exp.Describe) or _may_be_call(node)
 
 
 def _rows_max(table: exp.Table, parameters: Sequence[object]) -> int | None:
@@ -121,7 +123,12 @@ def _rows_max(table: exp.Table, parameters: Sequence[object]) -> int | None:
     offset = _count_in(select.args["offset"], parameters) if select.args.get("offset") else 0
     if limit is None or offset is None:
         return None
-    return limit + offset if all(isinstance(node, _OF_ONE_ROW) for output in select.expressions for node in walk(output)) else None
+    nodes = [node for output in select.expressions for node in walk(output)]
+    return limit + offset if all(isinstance(node, _OF_ONE_ROW) and not _may_be_call(node) for node in nodes) else None
+
+
+def _may_be_call(node: exp.Expr) -> bool:
+    return isinstance(node, exp.Column) and bool(node.table) and node.name in _ROW_FUNCTIONS
 
 
 def _has_only(node: exp.Expr, *parts: str) -> bool:

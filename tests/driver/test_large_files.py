@@ -54,6 +54,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         ("SELECT n FROM @ ORDER BY n LIMIT 1", "n", None),
         ("SELECT n FROM @ WHERE n % 2 = 1 LIMIT 1", "n", None),
         ("SELECT to_json(f) FROM @ f", "ns", None),
+        ("SELECT f.json_agg FROM @ f LIMIT 1", "ns", None),
         ("SELECT j FROM (@ JOIN t USING (n)) j", "ns", None),
         ("DELETE FROM t USING @ RETURNING *", "ns", None),
         ("FROM @ SELECT s LIMIT 2", "s", 2),
