@@ -17,12 +17,12 @@ from typing import TypeAlias, TypeVar
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import Explain
-from dsdb.sql.bind.statements.result_partitions import KeyedScan, keyed_scan, shared_tables
+from dsdb.sql.bind.statements.result_partitions import KeyedScan, keyed_scan, shared_tables, varies_between_reads
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.session.explain_options import PARTITIONS_MAX
-from dsdb.sql.parse.session.result_partitions import PartitionToken, parse_token
+from dsdb.sql.parse.session.result_partitions import SHARED_SETTINGS, PartitionToken, parse_token
 from dsdb.sql.plan.access.spans import key_access
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.result_columns import rows_of_batch
@@ -31,7 +31,6 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.statements.explain import plan_columns
 from dsdb.sql.table.table_rows import Row, rows_of
-from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import key_codec
@@ -64,7 +63,8 @@ class PartitionsPlan:
         self._token = None if explain.partition is None else parse_token(explain.partition)
         self._query = QueryPlan(query)
         is_foreign = self._token is not None and self._token.table_ids != self._table_ids
-        scan = None if is_foreign else keyed_scan(query, allows_limit=self._token is not None)
+        self._varies = varies_between_reads(query, binder)
+        scan = None if is_foreign or self._varies else keyed_scan(query, allows_limit=self._token is not None)
         self._scan = scan if scan is not None and scan.is_allowed(binder.context.access) else None
         self._sample = None if self._scan is None or self._token is not None else QueryPlan(self._scan.bind_sample(SAMPLE_ROWS, binder))
 
@@ -78,11 +78,12 @@ class PartitionsPlan:
         await self._query.fetch_values(execution)
         parameters = execution.parameters
         ts, scan = await execution.txn.read_timestamp(), self._scan
+        now = None if self._varies else session.now
         if self._token is not None or scan is None:
-            tokens = [self._token or PartitionToken(ts, self._table_ids)]
+            tokens = [self._token or PartitionToken(ts, self._table_ids, now=now)]
         else:
             bounds = await self._bounds(scan, execution, given)
-            tokens = [PartitionToken(ts, self._table_ids, True, start, end) for start, end in itertools.pairwise([(), *bounds, ()])]
+            tokens = [PartitionToken(ts, self._table_ids, True, start, end, now) for start, end in itertools.pairwise([(), *bounds, ()])]
         rows: list[Row] = []
         settings = _settings(execution)
         for token in tokens:
@@ -118,7 +119,7 @@ def _settings(execution: Execution) -> str:
     """Return the settings that a session has changed, and those that give a query its meaning, as JSON."""
     settings, defaults = execution.session.settings, execution.session.defaults
     changed = [name for name, value in settings.items() if value != defaults.get(name) and name != "is_superuser"]
-    return json.dumps({name: settings[name] for name in (*changed, *FORMAT_SETTINGS, "search_path", "role", "dialect") if name in settings})
+    return json.dumps({name: settings[name] for name in (*changed, *SHARED_SETTINGS, "role", "dialect") if name in settings})
 
 
 def _spans(scan: KeyedScan, conditions: Sequence[Scalar], parameters: Sequence[Datum]) -> list[Span]:

@@ -34,6 +34,20 @@ def test_psycopg_and_the_workers_of_dask_read_partitions(cluster: ProcessCluster
     assert done.stdout == "4 955\n", done.stderr
 
 
+def test_a_read_stays_at_its_node_if_the_leaseholder_is_too_old(cluster: ProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    run = reading._run
+
+    def with_old_peers(connection: Any, sql: str, parameters: Any) -> Any:
+        return run(connection, sql if connection.node_id == own.node_id else sql.replace("PARTITION", "UNKNOWN"), parameters)
+
+    monkeypatch.setattr(reading, "_run", with_old_peers)
+    for node in cluster.nodes[:2]:
+        with dsdb.connect(node.address, autocommit=True) as own:
+            own.execute("CREATE TABLE IF NOT EXISTS among_old AS SELECT 1 AS n")
+            [first], _ = own.cursor().adbc_execute_partitions("TABLE among_old")
+            assert own.cursor().adbc_read_partition(first).fetchall() == [(1,)]
+
+
 def test_a_read_goes_to_the_leaseholder_and_survives_its_loss(cluster: ProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     run, batches, serving, killed = reading._run, reading._batches, [], []
 

@@ -103,3 +103,9 @@ def test_dask_has_the_same_types_in_all_partitions(connection: Connection) -> No
     assert lazy.dtypes.equals(whole.dtypes)
     assert (lazy[lazy.id > 3].id.sum() / lazy.id.sum()).compute(scheduler="sync") == 0.4
     assert lazy.shape[0].compute(scheduler="sync") == 4
+
+
+def test_dask_reads_rows_without_a_fixed_order_once(connection: Connection, received: list[pa.RecordBatch]) -> None:
+    lazy = connection.scan_dask("SELECT n AS a, n AS b, n AS c FROM generate_series(1, 50) n ORDER BY random()")
+    assert (lazy[["a", "c"]].fillna(0).abs().a - lazy.rename(columns={"b": "x"}).x).abs().sum().compute(scheduler="sync") == 0
+    assert [batch.shape for batch in received] == [(50, 3)]

@@ -82,6 +82,7 @@ def test_keys_of_all_kinds_give_each_row_once(connection: Connection, definition
     [
         ("SELECT x FROM (SELECT id * 2 AS x FROM t WHERE v < (SELECT max(v) FROM t)) s", 3),
         ("SELECT count(*) FROM t", 1),
+        ("SELECT id FROM t WHERE v > (SELECT random())", 1),
         ("SELECT id FROM t ORDER BY v, id DESC", 1),
         ("SELECT 1 FROM (TABLE t LIMIT 3) s", 1),
         ("SELECT count(*) OVER () FROM t", 1),
@@ -116,6 +117,34 @@ def test_a_descriptor_keeps_parameters_and_the_time_zone(connection: Connection)
     with connection.clone() as other:
         other.execute("SET timezone = 'Asia/Tokyo'")
         assert read(connection, divided(other, query, None, values)) == list(other.execute(query, values).fetchone())
+
+
+def test_a_descriptor_keeps_the_language_of_text_search(connection: Connection) -> None:
+    with connection.clone() as other:
+        other.execute("SET default_text_search_config = 'simple'")
+        assert read(connection, divided(other, "SELECT to_tsvector('cats')::text")) == ["'cats':1"]
+
+
+def test_all_partitions_have_one_time(connection: Connection) -> None:
+    with connection.transaction():
+        [(now,)], partitions = connection.execute("SELECT now()"), divided(connection, "SELECT now() FROM t WHERE current_date = 'today'")
+    assert (len(partitions), read(connection, partitions)) == (3, [now] * 60)
+    connection.execute("CREATE VIEW timed AS SELECT now() FROM t")
+    connection.execute("CREATE FUNCTION moment() RETURNS timestamptz STABLE LANGUAGE plpgsql AS 'BEGIN RETURN now(); END'")
+    assert len(divided(connection, "TABLE timed")) == len(divided(connection, "SELECT moment() FROM t")) == 1
+
+
+def test_the_time_of_a_token_does_not_reach_policies_and_views(connection: Connection) -> None:
+    connection.execute("""
+        CREATE TABLE offers AS SELECT timestamptz '2000-01-01' AS until; CREATE VIEW valid AS SELECT * FROM offers WHERE now() < until;
+        ALTER TABLE offers ENABLE ROW LEVEL SECURITY; CREATE POLICY valid ON offers USING (now() < until OR (SELECT now()) < until);
+        GRANT SELECT ON offers, valid TO ann""")
+    token = parse_token(decode_descriptor(divided(connection, "TABLE offers")[0]).token)
+    early = f"READ PARTITION '{msgspec.structs.replace(token, now=0, is_by_key=False).text()}'"
+    assert len(connection.execute(f"{early} SELECT * FROM offers WHERE now() < until").fetchall()) == 1
+    with connection.clone() as ann:
+        ann.execute("SET ROLE ann")
+        assert ann.execute(f"{early} TABLE offers").fetchall() == ann.execute(f"{early} TABLE valid").fetchall() == []
 
 
 def test_the_snapshot_outlives_writes_and_splits_but_not_its_columns(connection: Connection) -> None:

@@ -1,9 +1,10 @@
 """A frame of Dask whose tasks each read one partition, with only the columns and rows that the computation needs.
 
-Dask's public `from_map` pushes down no filters, so this is an expression of its optimiser, as `read_parquet` is.
+Dask's public `dask.dataframe.from_map()` pushes down no filters, so this is an expression of its optimiser, as `read_parquet` is.
 
 Invariants:
 - A filter is pushed down only if nothing else uses the unfiltered rows, and it tests each row by itself, unlike `x > x.mean()`.
+- Dask may read columns separately and align them by position.  So columns are pushed down only if the rows come in the order of a key.
 """
 
 import datetime as dt
@@ -29,6 +30,7 @@ from dsdb.driver.frames.natural_types import natural_batch, natural_schema
 from dsdb.driver.partitions.filters import MIRRORED, FilteredColumn, joined
 from dsdb.driver.partitions.reading import Descriptor, Reader, columns_by_name
 from dsdb.protocol.messages import Column
+from dsdb.sql.parse.session.result_partitions import parse_token
 
 _OPERATORS = {nodes.EQ: "=", nodes.NE: "<>", nodes.LT: "<", nodes.LE: "<=", nodes.GT: ">", nodes.GE: ">="}
 _BY_ROW = (nodes.Binop, nodes.Projection, nodes.Invert, nodes.IsNa, nodes.NotNull, nodes.Between, FunctionMap, PropertyMap)
@@ -54,7 +56,10 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
     """Reads some columns of the rows that satisfy some conditions in SQL."""
 
     _parameters: ClassVar[list[str]] = ["source", "columns", "conditions", "_partitions"]
-    _absorb_projections = True
+
+    @cached_property
+    def _absorb_projections(self) -> bool:
+        return parse_token(self.source.partitions[0].token).is_by_key
 
     @cached_property
     def _meta(self) -> pd.DataFrame:
@@ -68,7 +73,7 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
         return Task(name, _read, source.reader, source.partitions[index], self.operand("columns"), clauses, _data_producer=True)
 
     def _simplify_up(self, parent: Any, dependents: Any) -> Any:
-        if isinstance(parent, nodes.Index):
+        if isinstance(parent, nodes.Index) and self._absorb_projections:
             needed = nodes.determine_column_projection(self, parent, dependents)
             names = [name for name in self.columns if name in ([needed] if isinstance(needed, str) else needed)]
             return None if names == self.columns else nodes.Index(self.substitute_parameters({"columns": names}))

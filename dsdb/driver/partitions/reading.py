@@ -22,7 +22,6 @@ from msgspec.structs import replace
 
 from dsdb.driver.adapt import DumpedValue
 from dsdb.driver.giving import dump_given
-from dsdb.driver.hosts import CLUSTER_ID
 from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.passwords import Password
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
@@ -31,12 +30,10 @@ from dsdb.driver.target import Target
 from dsdb.errors import DatabaseError, Error, error_of
 from dsdb.files.client_columns import for_clients
 from dsdb.protocol.messages import Column
+from dsdb.sql.parse.session.result_partitions import SHARED_SETTINGS
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked
-from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 
-SHARED_SETTINGS = (*FORMAT_SETTINGS, "search_path")
-"""They give a query its meaning."""
 RETRY_S, PAUSE_S = 30.0, 0.25
 """A read is repeated for so long after its first failure, with such pauses.  Other nodes take over within seconds."""
 CONNECT_S = 2.0
@@ -146,7 +143,7 @@ class Reader:
         settings = {**self._settings, **{name: value for name, value in partition.settings.items() if name in SHARED_SETTINGS}}
         connection = self._connect(self._target, None, io)
         try:
-            [(cluster_id,)] = _rows(connection, f"SELECT {CLUSTER_ID}", ())
+            cluster_id = _cluster_id(connection)
             _check_cluster(partition, cluster_id, connection.database)
             _apply(connection, settings)
             is_elsewhere = partition.node_id not in (None, connection.node_id)
@@ -165,14 +162,14 @@ class Reader:
         return connection, result
 
     def _dial(self, address: tuple[str, int], cluster_id: int, io: Io) -> Session | None:
-        """Connect to an advertised address, unless that fails or leads to another cluster from this machine."""
+        """Connect to an advertised address, unless that fails, or leads to another cluster or to a node without partitions."""
         if address in self._unreachable:
             return None
         only = replace(self._target, hosts=(address,), load_balance="first", weights=(), known_nodes=None)
         with suppress(Error), ExitStack() as stack:
             connection = self._connect(replace(only, connect_timeout=min(only.connect_timeout, CONNECT_S)), None, io)
             stack.callback(connection.close)
-            if _rows(connection, f"SELECT {CLUSTER_ID}", ()) == [(cluster_id,)]:
+            if _cluster_id(connection) == cluster_id:
                 stack.pop_all()
                 return connection
         self._unreachable.add(address)
@@ -215,6 +212,11 @@ def read_partition(connection: Session, connect: Connect, target: Target, io: Io
     [(_, cluster_id, *_, settings)] = ask() if connection.in_transaction else _retried(ask, io)
     _check_cluster(descriptor, cluster_id, connection.database)
     return Reader(connect, target, json.loads(settings)).result(descriptor, io)
+
+
+def _cluster_id(connection: Session) -> int:
+    """Return the id of a node's cluster.  Raises NotSupportedError if the node is too old for partitions."""
+    return int(_explain(connection, "SELECT 1", ())[0][1])
 
 
 def _check_cluster(descriptor: Descriptor, cluster_id: int, database: str) -> None:

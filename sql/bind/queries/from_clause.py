@@ -318,6 +318,7 @@ def _bound_checks(state: QueryState, tree: PartitionTree) -> dict[int, list[Scal
 def _common_conjuncts(state: QueryState, check: exp.Expr, scope: QueryScope) -> list[Scalar]:
     """Bind the parts of a CHECK that mean the same in all sessions.  The binder folds the user and the time zone into constants."""
     context, versions = state.context.within(Use.CHECK.value), list[Sequence[Scalar]]()
+    context.now = None  # a check that uses the time must not look immutable
     context.session_values = []
     for formats in _OPPOSITE_FORMATS:
         with in_formats(formats):

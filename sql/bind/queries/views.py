@@ -63,9 +63,11 @@ def enter_view(state: QueryState, view: TableDescriptor) -> Iterator[None]:
     access = state.context.access
     reader = access if access is None or is_on(view.parameters, SECURITY_INVOKER) else access.of_role(view.owner_id)
     outside, state.row_access = state.row_access, reader
+    state.context.is_in_view = True
     yield
     state.row_access = outside
     state.view_depth -= 1
+    state.context.is_in_view = state.view_depth > 0
 
 
 def _with_declared_times(state: QueryState, bound: BoundQuery, view: TableDescriptor) -> BoundQuery:

@@ -23,7 +23,7 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.decimals import PRECISION_MAX
 from dsdb.sql.ir.relational import SubQuery
-from dsdb.sql.ir.scalars import Parameter, ParameterTypes, Scalar, column_of, split_type
+from dsdb.sql.ir.scalars import Parameter, ParameterTypes, Scalar, column_of, constant, split_type
 from dsdb.sql.ir.sharing import with_let, without_nested_copies
 from dsdb.sql.parse.dialect.chains import operator_chain
 from dsdb.sql.parse.dialect.nodes import SPELLING
@@ -162,6 +162,11 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     """Whether the values are stored in an index or a generated column, so that they must not depend on the search path."""
     is_in_policy: bool = False
     """Whether the expression is part of a policy of row-level security."""
+    is_in_view: bool = False
+    now: int | None = None
+    """The time in the token of READ PARTITION.  Clients can make it up, so policies and views take the present time."""
+    times_in_views: set[str] = set()
+    """The times among STATEMENT_VALUES that views use.  All contexts of the statement share the set."""
 
     def within(
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
@@ -280,7 +285,12 @@ class Binder:
         return self.context.bind_subquery(node, self.scope)
 
     def statement_value(self, name: str) -> Scalar:
-        """Return the parameter node of one of STATEMENT_VALUES, which are counted from the last one back."""
+        """Return the node of one of STATEMENT_VALUES, whose parameters are counted from the last one back."""
+        if name != "session" and not (context := self.context).is_in_policy:
+            if context.is_in_view:
+                context.times_in_views.add(name)
+            elif context.now is not None:
+                return constant(context.now, TIMESTAMPTZ)
         index = [value[0] for value in STATEMENT_VALUES].index(name)
         return parameter_node(index + 1 - len(STATEMENT_VALUES), STATEMENT_VALUES[index][1], self.context.parameters)
 

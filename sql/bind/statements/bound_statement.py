@@ -65,7 +65,7 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
 
 with deferrable_imports():
-    from dsdb.sql.bind.statements.result_partitions import restricted
+    from dsdb.sql.bind.statements.result_partitions import bind_partition
 
 
 class PreparedStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -169,10 +169,10 @@ def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
         if statement.as_of is not None:
             raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a statement that changes rows")
         return binder.bind_writing(statement)
-    query = binder.bind_query(tree)
+    query = binder.bind_query(tree) if statement.partition is None else bind_partition(tree, statement.partition, binder)
     if statement.as_of is not None and any(map(is_virtual, query.effects.reads)):
         raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
-    return query if statement.partition is None else restricted(query, statement.partition, binder)
+    return query
 
 
 def describe_general(statement: ParsedStatement, binder: StatementBinder) -> PreparedStatement:

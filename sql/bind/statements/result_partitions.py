@@ -5,7 +5,7 @@
 Invariants:
 - The intervals between ascending keys have each row exactly once, wherever the ranges are.
 - Bounds tell something about keys, so they need the privilege to read the key's columns, even through a view.
-- Each read of a partition has the same order, because Dask aligns the columns of separate reads by position.
+- Each read of an interval has the same order, because Dask aligns the columns of separate reads by position.
 
 Not here: the choice of the bounds (`dsdb.sql.statements.result_partitions`).
 """
@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import msgspec
+from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.from_clause import hidden_name, show_hidden_columns
@@ -27,9 +28,10 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError
 from dsdb.sql.ir.properties import has_volatile, is_grouped, is_harmless, window_calls
 from dsdb.sql.ir.relational import Derived, Output, Relational, Select, TableInput
-from dsdb.sql.ir.rewriting import with_columns, with_names, with_own_scalars
+from dsdb.sql.ir.rewriting import nodes_in, with_columns, with_names, with_own_scalars
 from dsdb.sql.ir.scalars import (
     And,
+    Call,
     Comparator,
     Or,
     Scalar,
@@ -151,9 +153,21 @@ def shared_tables(query: WholeQuery, binder: StatementBinder) -> tuple[int, ...]
     return tuple(sorted({each.table.table_id for each in sources}))
 
 
-def restricted(query: WholeQuery, partition: str, binder: StatementBinder) -> WholeQuery:
-    """Restrict a query that was just bound.  Raises ObjectNotInStateError, InsufficientPrivilegeError, FeatureNotSupportedError."""
+def varies_between_reads(query: WholeQuery, binder: StatementBinder) -> bool:
+    """Tell whether a query that was just bound may use chance, or a time that a token cannot fix."""
+    if query.effects.has_volatile or binder.context.times_in_views:
+        return True
+    scalars = [*query.computed, *(each for source in query.sources for each in source.filters)]
+    nodes = [*nodes_in(query.tree), *(node for scalar in scalars for node in nodes_in(scalar))]
+    routines = [node.routine for node in nodes if isinstance(node, Call) and not node.is_in_policy]
+    return any(each is not None and each.routine.volatility != "i" for each in routines)
+
+
+def bind_partition(parsed: exp.Expr, partition: str, binder: StatementBinder) -> WholeQuery:
+    """Bind a query, and restrict it to a partition.  Raises SqlErrors."""
     token = parse_token(partition)
+    binder.context.now = token.now
+    query = binder.bind_query(parsed)
     is_same = shared_tables(query, binder) == token.table_ids
     if is_same and not token.is_by_key:
         return query
