@@ -25,6 +25,8 @@ with deferrable_imports():
 
 _DIRECTIVES = {"YYYY": "%Y", "MM": "%m", "DD": "%d", "HH24": "%H", "MI": "%M", "SS": "%S"}
 _JOINED_TYPES = frozenset({each.name for each in (TEXT, VARCHAR, SMALLINT, INT, BIGINT)})
+_TEMPLATE_CHARS_MAX = 200
+"""A longer template of format() is left to Python, where the memory of the results counts."""
 _COMMON_YEARS = "BETWEEN '0001-01-01' AND '9999-12-31'"
 
 
@@ -120,7 +122,7 @@ def _integer_to_char(value: Operand, pattern: Operand) -> str:
 def _formatted(template: Operand, *values: Operand) -> str | None:
     """Print a format() whose template has only one %s for each value."""
     texts = (literal_of(template) or "%").split("%s")
-    if len(texts) != len(values) + 1 or any("%" in text for text in texts):
+    if len(texts) != len(values) + 1 or any("%" in text for text in texts) or sum(map(len, texts)) > _TEMPLATE_CHARS_MAX:
         return None
     return f"concat({''.join([f'{quoted_text(text)}, {value}, ' for text, value in zip(texts, values)])}{quoted_text(texts[-1])})"
 

@@ -7,7 +7,7 @@ Light statements do the same work at once, because a thread would cost more than
 
 Invariants:
 - Work in a thread has no side effects: when its statement is cancelled, it is stopped wherever it is (`stoppable_work`).
-- Evaluating values has threads of its own, so parsing and planning never wait for it.
+- Evaluating values has threads of its own, so parsing, planning and sending results never wait for it.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
@@ -118,13 +118,18 @@ def evaluate_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kw
     return _run("values", partial(work, *arguments, **options))
 
 
+def encode_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
+    """Do the same for encoding a slice of a result."""
+    return _run("results", partial(work, *arguments, **options))
+
+
 async def _run(kind: str, function: Callable[[], T]) -> T:
     if _is_threadless.get():
         return function()
     try:
         threads = _threads.get()
     except LookupError:
-        _threads.set(threads := {each: trio.CapacityLimiter(THREADS_MAX) for each in ("texts", "values")})
+        _threads.set(threads := {each: trio.CapacityLimiter(THREADS_MAX) for each in ("texts", "values", "results")})
     work, run = StoppableWork(), partial(trio.to_thread.run_sync, limiter=threads[kind], abandon_on_cancel=True)
     try:
         return await in_turn(run, partial(work.run, function), holds_gil=True)

@@ -1,9 +1,11 @@
 """Sessions over PostgreSQL's protocol, with in-memory streams and the SQL layers of one node."""
 
 import struct
+import threading
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+import pyarrow as pa
 import pytest
 import trio
 import trio.testing
@@ -12,6 +14,8 @@ from scripted import NoRoles
 from dsdb.protocol.postgres.frames import message
 from dsdb.session import SessionLimits, SessionServer
 from dsdb.session.accept import serve_client
+from dsdb.session.postgres.portals import slices_of
+from dsdb.sql.resources.worker_thread import THREADS_MAX, evaluate_in_thread
 from tests.session.postgres_client import COPY_DONE, FLUSH, SYNC, Client, bind, describe, execute, parse, query, text
 from tests.sql.conformance import LocalDatabase
 
@@ -185,6 +189,30 @@ def test_only_short_batches_of_a_result_become_tuples(monkeypatch: pytest.Monkey
     monkeypatch.setattr("dsdb.session.postgres.portals.SLICE_ROWS", 300)
     monkeypatch.setattr("dsdb.protocol.postgres.data_rows.SENT_BYTES", 1_000)
     run_session(test)
+
+
+def test_a_large_result_does_not_wait_for_the_slow_functions_of_other_sessions() -> None:
+    async def test(client: Client) -> None:
+        await client.ask(query("BEGIN"))
+        await client.ask(parse("SELECT g FROM generate_series(1, 1500) g ORDER BY g"), bind(portal="p"), execute(1, "p"), SYNC)
+        ended = threading.Event()
+        async with trio.open_nursery() as nursery:
+            for _ in range(THREADS_MAX):
+                nursery.start_soon(evaluate_in_thread, ended.wait)
+            try:
+                await trio.testing.wait_all_tasks_blocked()
+                assert "C SELECT 1499" in await client.ask(execute(0, "p"), SYNC)
+            finally:
+                ended.set()
+
+    run_session(test)
+
+
+@pytest.mark.parametrize(("value", "rows", "columns"), [(True, 16_000, 400), ("x" * 1_000, 1_000, 100)], ids=["bits", "repeated"])
+def test_a_batch_that_is_far_smaller_than_its_messages_is_encoded_in_slices(value: object, rows: int, columns: int) -> None:
+    lengths = [*map(len, slices_of(pa.record_batch([pa.array([value] * rows)] * columns, ["c"] * columns)))]
+    assert sum(lengths) == rows
+    assert max(lengths) < rows / 20
 
 
 def test_a_message_above_the_limit_fails_only_its_statement() -> None:

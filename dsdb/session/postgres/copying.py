@@ -17,7 +17,7 @@ from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.data_rows import Messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, CopyFail, copy_data, copy_response, copy_row
-from dsdb.session.postgres.portals import SLICE_BYTES, SLICE_ROWS, OpenRows
+from dsdb.session.postgres.portals import OpenRows, slices_of
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.errors import FeatureNotSupportedError, QueryCanceledError, SqlSyntaxError
@@ -25,14 +25,13 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
 from dsdb.sql.parse.transfer.copy_format import CopyFormat
 from dsdb.sql.ports.counters import Command, Progress
-from dsdb.sql.resources.worker_thread import evaluate_in_thread, run_in_thread
+from dsdb.sql.resources.worker_thread import encode_in_thread, run_in_thread
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.client_inputs import inputs_of
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import UNKNOWN
-from dsdb.storage.batch_sizes import cut
 
 SMALL_BYTES = 64 << 10
 """Rows up to this size are parsed without a thread."""
@@ -138,9 +137,9 @@ async def _of_batches(
     batches: AsyncIterator[pa.RecordBatch], encode: Callable[[pa.RecordBatch], list[Messages]]
 ) -> AsyncGenerator[Messages, None]:
     async for batch in batches:
-        for part in cut(batch, SLICE_BYTES, SLICE_ROWS):
+        for part in slices_of(batch):
             is_small = part.num_rows <= SMALL_ROWS and part.nbytes < SMALL_BYTES
-            for messages in encode(part) if is_small else await evaluate_in_thread(encode, part):
+            for messages in encode(part) if is_small else await encode_in_thread(encode, part):
                 yield messages
 
 

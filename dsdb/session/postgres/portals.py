@@ -20,7 +20,7 @@ from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
-from dsdb.sql.resources.worker_thread import evaluate_in_thread
+from dsdb.sql.resources.worker_thread import encode_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn, rows_in_parts
 from dsdb.sql.session.settings.values import RowSettings, Settings
 from dsdb.sql.session.state.cursors import Cursor
@@ -29,7 +29,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.list_printing import list_printer
-from dsdb.storage.batch_sizes import cut
+from dsdb.storage.batch_sizes import cut, fitting_rows
 
 PORTALS_MAX = 1_000
 """Portals of one session."""
@@ -38,8 +38,9 @@ PART_VALUES = 2_560
 PART_BYTES = 64 << 10
 """Most rows, values, or bytes of their columns, that are encoded between two turns."""
 SLICE_ROWS = 16_384
+SLICE_VALUES = 1 << 18
 SLICE_BYTES = 1 << 20
-"""Most rows, or bytes of their columns, that a thread encodes column by column."""
+"""Most rows, values, or bytes of their columns, that a thread encodes column by column."""
 COLUMNAR_ROWS_MIN = 512
 """A shorter batch is encoded as tuples, because the thread and the calls of Arrow would cost more than they save."""
 
@@ -73,6 +74,13 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], settings
     form = (description if encoding is None else for_client(description, encoding), tuple(encoders), rows_encoder(encoders, printers))
     _forms[key] = (columns, form)
     return form
+
+
+def slices_of(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
+    """Cut a batch that has columns into the slices that are encoded at a time."""
+    # `cut` alone counts a repeated column once, and a boolean as one bit.
+    rows_max = fitting_rows(len(batch), batch.nbytes, min(SLICE_ROWS, SLICE_VALUES // batch.num_columns))
+    return cut(batch, SLICE_BYTES, rows_max)
 
 
 class OpenRows:
@@ -110,12 +118,12 @@ class OpenRows:
             if part := self._take(PART_ROWS):
                 return self._encode(part)
             if (batch := next(self._slices, None)) is not None:
-                self._messages = iter(await evaluate_in_thread(self._encode_columns, batch))
+                self._messages = iter(await encode_in_thread(self._encode_columns, batch))
             elif self._batches is None or (batch := await anext(self._batches, None)) is None:
                 self._batches = None
                 return b""
             elif self._can_be_columnar and batch.num_rows >= COLUMNAR_ROWS_MIN:
-                self._slices = cut(batch, SLICE_BYTES, SLICE_ROWS)
+                self._slices = slices_of(batch)
             else:
                 self._convert(batch)
         self.sent += messages.rows

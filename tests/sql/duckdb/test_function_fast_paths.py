@@ -81,6 +81,11 @@ def test_a_fast_path_gives_the_values_and_errors_of_python(key, code, values, li
         assert run(sql, type_, [value for value, _ in wanted], result) == [each for _, each in wanted], others
 
 
+def test_a_long_template_is_left_to_python_which_limits_the_results():
+    text = type_of_code("text")
+    assert FAST_PATHS["format(text,text...)"](constant_operand("x" * 10_000 + "%s", text), Operand.of("v", text)) is None
+
+
 def test_the_length_of_a_part_is_only_that_of_an_array(run):
     jsonb, integer = type_of_code("jsonb"), type_of_code("int4")
     sql = FAST_PATHS["jsonb_array_length(jsonb)"](FAST_PATHS["->(jsonb,text)"]("(v)", constant_operand("a", type_of_code("text"))))
