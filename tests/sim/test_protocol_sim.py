@@ -21,6 +21,7 @@ NEVER_SEEN_MAX = 0.2
 
 SENT, DAMAGED = ("snapshots", SENDER_DEATH, "members"), ("damage", "members")
 ELASTIC_SEEDS = (
+    (36, SENT),
     (83, SENT),
     (48, SENT),
     (32, SENT),
