@@ -253,6 +253,24 @@ def test_an_edited_statement_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     running.close()
 
 
+def test_routines_and_views_are_edited_and_queries_described(monkeypatch):
+    out, err = io.StringIO(), io.StringIO()
+    running = Shell(parse_target(":memory:"), output_format="csv", out=out, err=err)
+    monkeypatch.setenv("DSDB_EDITOR", "sed -i s/11/77/")
+    script = r"""CREATE SEQUENCE s; CREATE VIEW v AS SELECT 11 AS n; CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'SELECT 11';
+        \ev v
+        \ef f
+        SELECT n, f() AS n, nextval('s') AS "it's" FROM v -- a comment
+        \gdesc
+        \g
+        CREATE TABLE t (n int); WITH w AS (INSERT INTO t VALUES (1) RETURNING n) TABLE w \gdesc
+        """
+    assert not running.run_lines(io.StringIO(script), MetaCommands(running).run)
+    assert out.getvalue().endswith("Column,Type\nn,integer\nn,integer\nit's,bigint\nn,n,it's\n77,77,1\n"), err.getvalue()
+    assert running.rows("TABLE t") == []
+    running.close()
+
+
 def test_a_shortened_view_has_both_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "30")
     rows = Rows([(f"c{at}", TEXT) for at in range(9)], [(str(n), *("x" * 50,) * 7, "end") for n in range(100)])

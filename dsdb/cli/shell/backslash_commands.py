@@ -23,11 +23,13 @@ from dsdb.cli.shell.runner import ResultChunks, Shell, fill_in
 from dsdb.cli.shell.script_text import script_lines
 from dsdb.cli.shell.statement_help import OUTLINES, outline
 from dsdb.cli.shell.statement_text import QuitShell, describe_error
+from dsdb.driver.statement_text import first_word
 from dsdb.errors import DataError, Error
+from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.ddl.roles.passwords import make_verifier
 from dsdb.sql.errors import SqlError
-from dsdb.sql.text.names import quoted_name
+from dsdb.sql.text.names import quoted_name, quoted_text
 
 INCLUDES_MAX = 50
 """Files that include one another with \\i."""
@@ -41,8 +43,9 @@ Statements
   \\gx             the same, with rows as lists of their columns
   \\gset [PREFIX]  run it, and store its one row in variables that are named as the columns
   \\gexec          run it, and then each value of its result as a statement
+  \\gdesc          show the columns of a query without running it
   \\watch [SEC]    run it again every 2 seconds until Ctrl-C
-  \\e [FILE]       edit it, or a file, in $EDITOR, and run it
+  \\e [FILE]       edit it, or a file, in $EDITOR, and run it; \\ef NAME edits a routine, and \\ev NAME a view
   \\p              print it; \\w FILE writes it, and \\r drops it
   \\errverbose     all fields of the last error
   \\h [STATEMENT]  the outline of a statement
@@ -166,10 +169,13 @@ class MetaCommands:
             "df": self._list_functions,
             "e": self._edit,
             "echo": self._say,
+            "ef": lambda name: self._with_function(name, self._edit_text),
             "encoding": self._show_encoding,
             "errverbose": self._show_last_error,
+            "ev": lambda name: self._with_view(name, self._edit_text),
             "f": self._set_separator,
             "g": self._go,
+            "gdesc": self._describe_result,
             "getenv": self._read_environment,
             "gexec": self._go_and_execute,
             "gset": self._go_and_set,
@@ -188,9 +194,9 @@ class MetaCommands:
             "restrict": self._restrict,
             "set": self._set_variable,
             "setenv": self._set_environment,
-            "sf": self._show_function,
+            "sf": lambda name: self._with_function(name, self._say),
             "short": self._toggle_short,
-            "sv": self._show_view,
+            "sv": lambda name: self._with_view(name, lambda text: self._say(text, shell.out)),
             "t": self._toggle_only_rows,
             "timing": self._toggle_timing,
             "unrestrict": self._lift_restriction,
@@ -306,6 +312,21 @@ class MetaCommands:
         is_read = self._go_into(lambda result: statements.extend(text for row in result.texts() for text in row if text))
         return is_read and all(map(self._shell.run, statements))
 
+    def _describe_result(self, argument: str) -> bool:
+        shell = self._shell
+        shell.last_statement = self._take_statement()
+        if first_word(shell.last_statement.lstrip("( ")) not in ("select", "with", "values", "table", "from"):
+            return self._fail("\\gdesc needs a query")
+        columns: list[Column] = []
+        shell.take_rows = lambda result: columns.extend(result.columns)
+        try:
+            # A sub-query cannot have a WITH query that writes.
+            is_valid = shell.run(f"SELECT * FROM (\n{fill_in(shell.last_statement, shell.variables)}\n) AS described LIMIT 0")
+        finally:
+            shell.take_rows = None
+        rows = ", ".join(f"({quoted_text(column.name)}, {quoted_text(str(column.type).lower())})" for column in columns)
+        return is_valid and (not rows or shell.run(f'SELECT * FROM (VALUES {rows}) AS described ("Column", "Type")'))
+
     def _drop_statement(self, argument: str) -> bool:
         self._shell.begun_statement = ""
         return self._confirm("The unfinished statement is dropped.")
@@ -350,15 +371,20 @@ class MetaCommands:
             view.is_paged = was_paged
 
     def _edit(self, argument: str) -> bool:
-        editor = os.environ.get("DSDB_EDITOR") or os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+        return self._edit_file(Path(argument).expanduser()) if argument else self._edit_text(self._take_statement())
+
+    def _edit_text(self, statement: str) -> bool:
         with tempfile.TemporaryDirectory(prefix="dsdb-") as directory:
-            path = Path(argument).expanduser() if argument else Path(directory, "statement.sql")
-            if not argument:
-                path.write_text(f"{self._take_statement()};\n", encoding="utf-8")
-            before = path.read_text(encoding="utf-8") if path.exists() else ""
-            if subprocess.run(f"{editor} {shlex.quote(str(path))}", shell=True, check=False).returncode:
-                return self._fail(f"the editor {editor!r} failed; $EDITOR names another one")
-            text = path.read_text(encoding="utf-8") if path.exists() else ""
+            path = Path(directory, "statement.sql")
+            path.write_text(f"{statement};\n", encoding="utf-8")
+            return self._edit_file(path)
+
+    def _edit_file(self, path: Path) -> bool:
+        editor = os.environ.get("DSDB_EDITOR") or os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+        before = path.read_text(encoding="utf-8") if path.exists() else ""
+        if subprocess.run(f"{editor} {shlex.quote(str(path))}", shell=True, check=False).returncode:
+            return self._fail(f"the editor {editor!r} failed; $EDITOR names another one")
+        text = path.read_text(encoding="utf-8") if path.exists() else ""
         if text == before:
             return self._say("Nothing was changed, and nothing was run.")
         self._say(text.rstrip("\n"))
@@ -402,17 +428,17 @@ class MetaCommands:
             return self._shell.run(query)
         return self._say("\n".join(function_lines(pattern)) or f"no function is named like {pattern}")
 
-    def _show_function(self, argument: str) -> bool:
+    def _with_function(self, argument: str, use: Callable[[str], bool]) -> bool:
         if not argument:
-            return self._fail("expected \\sf NAME, or \\sf NAME(TYPES) if several routines have the name")
+            return self._fail("expected NAME, or NAME(TYPES) if several routines have the name")
         try:
-            return self._say(str(self._shell.rows(definition_query(argument))[0][0]).rstrip("\n"))
+            return use(str(self._shell.rows(definition_query(argument))[0][0]).rstrip("\n"))
         except Error as error:
             return self._fail(error.message)
 
-    def _show_view(self, argument: str) -> bool:
+    def _with_view(self, argument: str, use: Callable[[str], bool]) -> bool:
         found = self._found(view_query(argument)) if argument else []
-        return self._say(found[0].rstrip(";"), self._shell.out) if found else self._fail(f"{argument!r} is not a view; \\dv lists them")
+        return use(found[0].rstrip(";")) if found else self._fail(f"{argument!r} is not a view; \\dv lists them")
 
     def _show_encoding(self, argument: str) -> bool:
         if not argument:
