@@ -7,6 +7,7 @@ Invariants:
 from collections.abc import Callable
 from functools import partial
 from itertools import pairwise
+from typing import TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -27,6 +28,12 @@ _PLAIN_SCALE_MAX = 6
 _HEX = np.frombuffer(bytes(range(256)).hex().encode(), np.uint16)
 """The two digits of each byte."""
 _QUOTED = r'[\s\v"\\{},]|^$|^[nN][uU][lL][lL]$'
+_WITH_EXPONENT = {r"0\.0000([1-9])(\d*)$": r"\1.\2e-5", r"0\.00000([1-9])(\d*)$": r"\1.\2e-6", r"\.?e-(\d)$": r"e-0\1"}
+"""Turns Arrow's 0.000015 and 1e-7 into 1.5e-05 and 1e-07."""
+_WITHOUT_EXPONENT = {rf"\.(\d{{{power}}})(\d+)e\+{power}": r"\1.\2" for power in range(10, 15)}
+"""Turns Arrow's 1.00000000005e+10 into 10000000000.5."""
+
+_Numbers: TypeAlias = npt.NDArray[np.int64]
 
 
 def print_in_bulk(values: pa.Array, type_: SqlType, formats: Formats) -> pa.Array | None:
@@ -75,13 +82,49 @@ def _decimals(values: pa.Array) -> pa.Array:
 
 
 def _floats(digits: int, values: pa.Array) -> pa.Array:
-    """digits: before the point, beyond which PostgreSQL or Arrow prints an exponent."""
-    sizes = pc.abs(values).cast(pa.float64())
-    is_plain = pc.and_(pc.greater_equal(sizes, 1e-4), pc.less(sizes, 10.0**digits))
-    return _plain(only(values, pc.or_(is_plain, pc.equal(sizes, 0.0))))
+    """Print floats with at most so many digits before the point.  Arrow finds PostgreSQL's digits, but has other rules for exponents."""
+    sizes = pc.abs(values).cast(pa.float64()).fill_null(0).to_numpy()
+    is_usual = sizes < 10.0**digits
+    texts = _plain(only(values, pa.array(is_usual)))
+    if (is_small := (sizes > 0) & (sizes < 1e-4)).any():
+        texts = pc.replace_with_mask(texts, is_small, _rewritten(texts.filter(is_small), _WITH_EXPONENT))
+    if (is_large := is_usual & (sizes >= 1e10)).any():
+        large = values.filter(is_large)
+        whole = pc.trunc(large).cast(pa.int64())
+        fractions = _rewritten(only(texts.filter(is_large), pc.not_equal(large, whole)), _WITHOUT_EXPONENT)
+        texts = pc.replace_with_mask(texts, is_large, pc.coalesce(fractions, _plain(whole)))
+    return texts
 
 
-def _texts_of(offsets: npt.NDArray[np.int64], data: npt.NDArray[np.generic], values: pa.Array) -> pa.Array:
+def _rewritten(texts: pa.Array, replacements: dict[str, str]) -> pa.Array:
+    for pattern, replacement in replacements.items():
+        texts = pc.replace_substring_regex(texts, pattern, replacement)
+    return texts
+
+
+def interval_fields(values: pa.Array) -> tuple[_Numbers, _Numbers, _Numbers]:
+    """Return the months, days and microseconds of intervals.  Those of a NULL are arbitrary."""
+    fields = np.frombuffer(values.buffers()[1], "i4,i4,i8", len(values), 16 * values.offset)
+    return fields["f0"].astype(np.int64), fields["f1"].astype(np.int64), fields["f2"] // 1_000
+
+
+def _intervals(values: pa.Array) -> pa.Array:
+    """Print the intervals whose fields have the same sign."""
+    months, days, time = fields = interval_fields(values)
+    words = []
+    for numbers, unit in ((np.sign(months) * (abs(months) // 12), "year"), (np.fmod(months, 12), "mon"), (days, "day")):
+        if numbers.any():
+            units = pc.if_else(numbers == 1, f"{unit} ", f"{unit}s ")
+            words.append(pc.binary_join_element_wise(_plain(pa.array(numbers, mask=numbers == 0)), units, " "))
+    hours, rest = np.divmod(abs(time), DAY_MICROSECONDS // 24)
+    clocks = _clocks(pa.array(rest, pa.time64("us"), mask=(time == 0) & ((months | days) != 0)))
+    parts = pc.if_else(time < 0, "-", ""), pc.ascii_lpad(_plain(pa.array(hours)), 2, "0"), pc.binary_replace_slice(clocks, 0, 2, "")
+    texts = pc.binary_join_element_wise(*words, pc.binary_join_element_wise(*parts, ""), "", null_handling="replace")
+    has_one_sign = (np.min(fields, axis=0) >= 0) | (np.max(fields, axis=0) <= 0)
+    return only(pc.ascii_rtrim(texts, " "), pc.and_(values.is_valid(), has_one_sign))
+
+
+def _texts_of(offsets: _Numbers, data: npt.NDArray[np.generic], values: pa.Array) -> pa.Array:
     """Return the texts between some offsets, with the NULLs of some values."""
     texts = pa.Array.from_buffers(pa.string(), len(values), [None, pa.py_buffer(offsets.astype(np.int32)), pa.py_buffer(data)])
     return only(texts, values.is_valid())
@@ -115,8 +158,9 @@ _PRINTERS: dict[TypeName, Callable[[pa.Array], pa.Array]] = {
     **dict.fromkeys((TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR, TypeName.JSON, TypeName.JSONB), _plain),
     TypeName.BOOL: lambda values: pc.if_else(values, "t", "f"),
     TypeName.REAL: partial(_floats, 6),
-    TypeName.DOUBLE: partial(_floats, 10),
+    TypeName.DOUBLE: partial(_floats, 15),
     TypeName.DECIMAL: _decimals,
+    TypeName.INTERVAL: _intervals,
     TypeName.UUID: _uuids,
     TypeName.BYTEA: _bytes,
     TypeName.TIME: lambda values: _clocks(only(values, pc.less(values.view(pa.int64()), DAY_MICROSECONDS))),

@@ -63,7 +63,7 @@ EXAMPLES: dict[SqlType, Sequence[str]] = {
     ),
     SqlType(TypeName.BYTEA): ("\\x", "\\x00ffAb", "\\x00010000000100", "abc", "\\001"),
     **dict.fromkeys((SqlType(TypeName.CHAR, length=3), SqlType(TypeName.VARCHAR, length=3), SqlType(TypeName.TEXT)), TEXTS),
-    SqlType(TypeName.INTERVAL): ("1 day", "-01:02:03"),
+    SqlType(TypeName.INTERVAL): ("1 day", "-01:02:03", "-14 mons +3 days -00:00:00.5"),
     SqlType(TypeName.JSONB): ('{"b":1, "a":"\\n"}', "1.50"),
 }
 
@@ -245,3 +245,22 @@ def test_only_adjacent_messages_with_rows_are_joined() -> None:
     rows, sync = b"dS"
     messages = [(rows, b"1"), (rows, b"2"), (sync, b""), (sync, b""), (rows, b"3")]
     assert joined_rows(messages) == [(rows, b"12"), (sync, b""), (sync, b""), (rows, b"3")]
+
+
+@pytest.mark.parametrize("is_binary", [False, True])
+@pytest.mark.parametrize("name", [TypeName.REAL, TypeName.DOUBLE, TypeName.INTERVAL])
+def test_floats_and_intervals_of_all_usual_sizes_are_encoded_by_columns(name, is_binary, monkeypatch):
+    chance, element = random.Random(1), SqlType(name)
+
+    def text():
+        sign, power_max = chance.choice(("", "-")), 14 if name is TypeName.DOUBLE else 4
+        if name is TypeName.INTERVAL:
+            return " ".join(f"{sign}{chance.choice((0, 0, 0, 1, 12, 130))} {unit}" for unit in ("mons", "days", "hours", "s", "ms"))
+        return f"{sign}{round(chance.uniform(1, 9), chance.choice((0, 2, 12, 16)))}e{chance.randint(-12, power_max)}"
+
+    monkeypatch.setattr(data_rows, "encoder", None)
+    items = [parse_text(text(), element) for _ in range(1_000)]
+    for type_, values in ((element, items), (array_of(element), [tuple(items[at : at + 1 + at % 3]) for at in range(50)])):
+        column = batch_of_rows([(value,) for value in (None, None, *values)], [ResultColumn("c", type_)]).column(0).slice(1)
+        found = data_rows.encode_column(column, type_, DEFAULT_FORMATS, is_binary=is_binary).view(pa.binary())
+        assert found.to_pylist() == [None, *map(encoder(type_, DEFAULT_FORMATS, is_binary=is_binary), values)]

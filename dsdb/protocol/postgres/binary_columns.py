@@ -15,13 +15,15 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.bulk_parsing import matching, only
+from dsdb.sql.types.bulk_printing import interval_fields
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.vector_arrays import from_binary_forms
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, Kind
-from dsdb.storage.encoding.row_arrow import has_nul
+from dsdb.storage.encoding.row_arrow import has_nul, lengths_of_lists, with_items
 
 _COUNT_BYTES, _LENGTH_BYTES = 2, 4
 _NUMERIC_HEAD_BYTES, _NEGATIVE = 8, 0x4000
@@ -169,6 +171,10 @@ def encode_vectorized(values: pa.Array, type_: SqlType) -> pa.Array | None:
         return pc.if_else(values, b"\x01", b"\x00")
     if type_.name is TypeName.DECIMAL:
         return _binary_decimals(values)
+    if type_.name is TypeName.INTERVAL:
+        return only(_records(">i8,>i4,>i4", *reversed(interval_fields(values))), values.is_valid())
+    if type_.name is TypeName.ARRAY and type_.element is not None:
+        return _binary_arrays(values, type_.element)
     form, shift = (">q", 0) if type_.name is TypeName.TIME else type_.definition.bulk_form or ("", 0)
     if not form or np.dtype(form).itemsize != values.type.byte_width:
         return None
@@ -183,6 +189,21 @@ def fixed_values(numbers: npt.NDArray[np.generic]) -> pa.Array:
     """Return the bytes of each number as a binary value."""
     offsets = np.arange(0, numbers.nbytes + 1, numbers.itemsize, dtype=np.int32)
     return pa.Array.from_buffers(pa.binary(), len(numbers), [None, pa.py_buffer(offsets), pa.py_buffer(numbers.view(np.uint8))])
+
+
+def _records(form: str, *fields: _Numbers | int) -> pa.Array:
+    """Return the bytes of some fields for each row."""
+    return fixed_values(np.asarray(np.rec.fromarrays(np.broadcast_arrays(*fields), dtype=form)))
+
+
+def _binary_arrays(values: pa.Array, element: SqlType) -> pa.Array | None:
+    """Encode arrays that have items, but no NULL.  The others include those with more dimensions or other bounds (`array_header`)."""
+    if not len(flat := values.flatten()) or (items := encode_vectorized(flat, element)) is None:
+        return None
+    fields = pc.binary_join_element_wise(fixed_values(pc.binary_length(items).fill_null(0).to_numpy().astype(">i4")), items, b"")
+    lengths = lengths_of_lists(values)
+    heads = only(_records(">i4,>i4,>i4,>i4,>i4", 1, 0, type_oid(element), lengths, 1), pa.array(lengths > 0))
+    return pc.binary_join_element_wise(heads, pc.binary_join(with_items(values, fields), b""), b"")
 
 
 def _decimal_parts(values: pa.Array) -> tuple[pa.Array, _Numbers, _Numbers, _Numbers, npt.NDArray[np.bool_]]:
