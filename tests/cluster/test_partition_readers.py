@@ -58,10 +58,10 @@ def test_a_read_goes_to_the_leaseholder_and_survives_its_loss(cluster: ProcessCl
 
     def killing(result: Any) -> Iterator[Any]:
         for batch in batches(result):
+            yield batch
             if not killed:
                 killed.extend(node for node in cluster.nodes if node.node_id == serving[-1])
                 killed[0].kill()
-            yield batch
 
     def is_read_at_leaseholder(address: str) -> bool:
         with dsdb.connect(address, autocommit=True) as other:

@@ -109,3 +109,25 @@ def test_dask_reads_rows_without_a_fixed_order_once(connection: Connection, rece
     lazy = connection.scan_dask("SELECT n AS a, n AS b, n AS c FROM generate_series(1, 50) n ORDER BY random()")
     assert (lazy[["a", "c"]].fillna(0).abs().a - lazy.rename(columns={"b": "x"}).x).abs().sum().compute(scheduler="sync") == 0
     assert [batch.shape for batch in received] == [(50, 3)]
+
+
+@pytest.mark.parametrize(
+    ("step", "shape"),
+    [
+        (lambda t: t[lambda each: each.id > 2].id.sum(), (2, 1)),
+        (lambda t: t.loc[t.id > 2].id.sum(), (2, 1)),
+        (lambda t: (some := t[t.id > 1])[some.id < 4].id.sum(), (2, 1)),
+        (lambda t: t[["id", "f"]].head(2).id.sum(), (2, 2)),
+        (lambda t: t.id.describe().sum(), (4, 1)),
+        (len, (4, 1)),
+    ],
+)
+def test_dask_receives_what_a_step_needs(connection: Connection, received: list[pa.RecordBatch], step: Any, shape: tuple[int, int]) -> None:
+    found = step(connection.scan_dask("TABLE t"))
+    assert (found.compute() if hasattr(found, "compute") else found) == pytest.approx(step(connection.execute("TABLE t").df()))
+    assert [batch.shape for batch in received] == [shape]
+
+
+def test_dask_aligns_separate_computations_by_a_key(connection: Connection) -> None:
+    lazy = connection.scan_dask("SELECT id, id AS n FROM t", partitions=2).set_index("id")
+    assert lazy.persist().assign(some=lazy[lazy.n != 3].n).compute().some.fillna(0).tolist() == [1, 2, 0, 4]

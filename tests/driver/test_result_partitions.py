@@ -7,13 +7,18 @@ from decimal import Decimal
 from typing import Any
 
 import msgspec
+import pyarrow as pa
 import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
+from dsdb.driver.partitions import reading
 from dsdb.driver.partitions.reading import Reader, decode_descriptor
 from dsdb.driver.target import parse_target
+from dsdb.errors import error_of
 from dsdb.sql.parse.session.result_partitions import parse_token
+
+LOSSY = "SELECT id, 'NaN'::float AS f, id / 7.0 AS n, ARRAY[id::text] AS a FROM many"
 
 
 @pytest.fixture(scope="module")
@@ -177,6 +182,44 @@ def test_a_read_has_the_privileges_and_policies_of_the_reader(connection: Connec
     with connection.transaction():
         connection.execute("SET LOCAL ROLE ann; SET LOCAL app.v = 2")
         assert read(connection, of_root) == [2] * 20
+
+
+@pytest.fixture
+def losses(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """The numbers of rows after which the next reads of the view `lossy` lose their sessions."""
+    batches, counts = reading._batches, list[int]()
+    connection.execute(
+        "CREATE TABLE IF NOT EXISTS many (id INT PRIMARY KEY); INSERT INTO many SELECT generate_series(1, 900) EXCEPT TABLE many"
+    )
+    connection.execute(f"CREATE OR REPLACE VIEW lossy AS {LOSSY}")
+
+    def losing(result: Any) -> Iterator[Any]:
+        whole = pa.Table.from_batches(list(batches(result)))
+        yield from whole[: counts.pop(0)].to_batches(70)
+        raise error_of("08006", "the connection is lost")
+
+    monkeypatch.setattr(reading, "_batches", lambda result: losing(result) if counts else batches(result))
+    monkeypatch.setattr(reading, "PAUSE_S", 0)
+    return counts
+
+
+@pytest.mark.parametrize("order", ["", "ORDER BY random()"])
+def test_a_cursor_continues_after_losses(connection: Connection, losses: list[int], order: str) -> None:
+    [partition] = divided(connection, f"TABLE lossy {order}", 1)
+    losses += [100, 30, 420, 900]
+    cursor = connection.cursor().adbc_read_partition(partition)
+    assert repr(sorted(cursor)) == repr(sorted(connection.execute("TABLE lossy")))
+    assert (cursor.rowcount, losses) == (900, [])
+
+
+def test_a_read_does_not_continue_among_other_rows(connection: Connection, losses: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reading, "HELD_BYTES", 1)
+    [keyed], unordered = divided(connection, "TABLE lossy", 1), divided(connection, "TABLE lossy ORDER BY random()")
+    losses += [100, 100]
+    assert refusal(read, connection, unordered) == "08006"
+    cursor = connection.cursor().adbc_read_partition(keyed)
+    connection.execute(f"CREATE OR REPLACE VIEW lossy AS {LOSSY} WHERE id > 1")
+    assert refusal(cursor.fetchall) == "55000"
 
 
 def test_what_other_sessions_cannot_read_is_refused(connection: Connection) -> None:

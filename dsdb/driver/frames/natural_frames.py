@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     import pandas as pd
     import polars as pl
 
-_COMPUTED = {pa.float64(): "float64", pa.timestamp("us"): "datetime64[us]"}
+_COMPUTED = (pa.float64(), pa.timestamp("us"))
 _NULLABLE = {"bool": "boolean", "float": "Float32", "double": "Float64", "string": "string"} | {
     f"{prefix.lower()}{bits}": f"{prefix}{bits}" for prefix in ("Int", "UInt") for bits in (8, 16, 32, 64)
 }
@@ -43,6 +43,7 @@ def to_pandas(table: pa.Table, columns: Sequence[Column], *, exact: bool = False
 
     exact: refuse floats among which NULL could not be told from NaN.
     always_nullable: integers and booleans get nullable types even without a NULL, so that all parts of a result have the same.
+    The caller must own the memory of such a table, because the frame may change it.
     """
     pandas = library("pandas", "df")
     for name, each in zip(table.column_names, table.columns):
@@ -71,13 +72,20 @@ def _column(pandas: ModuleType, values: pa.ChunkedArray, column: Column, always_
         return uuid_objects(pandas, values)
     if always_nullable and pa.types.is_integer(kind) and not values.null_count:
         # pandas' own conversion copies the values twice.
-        return pandas.arrays.IntegerArray(np.require(values.to_numpy(), requirements="W"), np.zeros(len(values), bool))
+        return pandas.arrays.IntegerArray(_writable(values), np.zeros(len(values), bool))
     lacks_null = (pa.types.is_integer(kind) or pa.types.is_boolean(kind)) and (always_nullable or values.null_count)
     if (lacks_null or kept.dtype == "nullable") and str(kind) in _NULLABLE:
         return pandas.api.types.pandas_dtype(_NULLABLE[str(kind)]).__from_arrow__(values)
-    if column.type.kind in (Kind.DECIMAL, Kind.DATE) and kind in _COMPUTED and values.num_chunks == 1 and not values.null_count:
-        # The conversion has made this memory, so the frame may change it.
-        (chunk,) = values.chunks
-        if len(chunk) and (buffer := chunk.buffers()[1]).is_mutable:
-            return np.frombuffer(buffer, _COMPUTED[kind], len(chunk), 8 * chunk.offset)
+    is_own = always_nullable or column.type.kind in (Kind.DECIMAL, Kind.DATE)
+    if is_own and kind in _COMPUTED and values.num_chunks == 1 and not values.null_count:
+        # The conversion or the caller has made this memory, so the frame may change it.
+        return _writable(values)
     return None
+
+
+def _writable(values: pa.ChunkedArray) -> Any:
+    """Return numbers or times without NULL as a writable array of NumPy, if possible in the same memory."""
+    array = values.to_numpy()
+    if values.num_chunks == 1 and len(chunk := values.chunk(0)) and (buffer := chunk.buffers()[1]).is_mutable:
+        return np.frombuffer(buffer, array.dtype, len(chunk), array.itemsize * chunk.offset)
+    return np.require(array, requirements="W")

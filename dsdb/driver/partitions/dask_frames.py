@@ -10,7 +10,7 @@ Invariants:
 import datetime as dt
 import math
 import uuid
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, ClassVar
@@ -19,9 +19,13 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 from dask._task_spec import Task
+from dask.array.dispatch import percentile_lookup
+from dask.dataframe.backends import percentile
 from dask.dataframe.dask_expr import _expr as nodes
 from dask.dataframe.dask_expr import new_collection
 from dask.dataframe.dask_expr._accessor import FunctionMap, PropertyMap
+from dask.dataframe.dask_expr._indexing import Loc
+from dask.dataframe.dask_expr._reductions import Len
 from dask.dataframe.dask_expr.io import BlockwiseIO
 from dask.dataframe.utils import clear_known_categories
 
@@ -32,6 +36,8 @@ from dsdb.driver.partitions.reading import Descriptor, Reader, columns_by_name
 from dsdb.protocol.messages import Column
 from dsdb.sql.parse.session.result_partitions import parse_token
 
+JOINED_BYTES = 64 << 20
+"""Batches are joined up to this size, because each conversion has a fixed cost."""
 _OPERATORS = {nodes.EQ: "=", nodes.NE: "<>", nodes.LT: "<", nodes.LE: "<=", nodes.GT: ">", nodes.GE: ">="}
 _BY_ROW = (nodes.Binop, nodes.Projection, nodes.Invert, nodes.IsNa, nodes.NotNull, nodes.Between, FunctionMap, PropertyMap)
 
@@ -55,7 +61,11 @@ class _Source:
 class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
     """Reads some columns of the rows that satisfy some conditions in SQL."""
 
-    _parameters: ClassVar[list[str]] = ["source", "columns", "conditions", "_partitions"]
+    _parameters: ClassVar[list[str]] = ["source", "columns", "conditions", "limit", "_partitions"]
+
+    def __getitem__(self, key: Any) -> Any:
+        # Dask would take a function for the name of a column.
+        return new_collection(self)[key(new_collection(self))].expr if callable(key) else super().__getitem__(key)
 
     @cached_property
     def _absorb_projections(self) -> bool:
@@ -70,13 +80,18 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
 
     def _filtered_task(self, name: Any, index: int) -> Any:
         source, clauses = self.source, f"WHERE {' AND '.join(self.conditions)}" if self.conditions else ""
+        clauses += "" if self.limit is None else f" LIMIT {self.limit}"
         return Task(name, _read, source.reader, source.partitions[index], self.operand("columns"), clauses, _data_producer=True)
 
     def _simplify_up(self, parent: Any, dependents: Any) -> Any:
-        if isinstance(parent, nodes.Index) and self._absorb_projections:
-            needed = nodes.determine_column_projection(self, parent, dependents)
+        if type(parent) is Loc and isinstance(parent.iindexer, nodes.Expr) and parent.cindexer is None:
+            return nodes.Filter(parent.frame, parent.iindexer)
+        if type(parent) is nodes.Head and self._absorb_projections and self.limit is None and parent.n >= 0:
+            return parent.substitute(self, self.substitute_parameters({"limit": int(parent.n)}))
+        if isinstance(parent, nodes.Index | Len) and self._absorb_projections:
+            needed = [] if isinstance(parent, Len) else nodes.determine_column_projection(self, parent, dependents)
             names = [name for name in self.columns if name in ([needed] if isinstance(needed, str) else needed)]
-            return None if names == self.columns else nodes.Index(self.substitute_parameters({"columns": names}))
+            return None if names == self.columns else parent.substitute(self, self.substitute_parameters({"columns": names}))
         if (condition := self._new_condition(parent, dependents)) is not None:
             return parent.substitute(self, self.substitute_parameters({"conditions": (*self.conditions, condition)}))
         return super()._simplify_up(parent, dependents)
@@ -127,7 +142,16 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
 def dask_frame(reader: Reader, partitions: Sequence[Descriptor]) -> Any:
     """Make the frame.  Raises ProgrammingError."""
     source = _Source(reader, partitions)
-    return new_collection(ReadDsdb(source, list(source.columns), (), None))
+    return new_collection(ReadDsdb(source, list(source.columns), (), None, None))
+
+
+def _percentile(values: pd.Series, *arguments: Any, **options: Any) -> Any:
+    """Extend Dask's function to nullable integers, on which `describe()` and `quantile()` would fail."""
+    is_nullable = isinstance(values.array, pd.arrays.IntegerArray | pd.arrays.FloatingArray)
+    return percentile(values.dropna().astype(values.dtype.numpy_dtype) if is_nullable else values, *arguments, **options)
+
+
+percentile_lookup.register(pd.Series, _percentile)
 
 
 def _compared_value(value: Any, column: FilteredColumn) -> Any:
@@ -149,9 +173,20 @@ def _value(value: Any) -> Any:
 def _read(reader: Reader, partition: Descriptor, names: Sequence[str], clauses: str) -> pd.DataFrame:
     by_name = columns_by_name(partition)
     columns = [by_name[name] for name in names] or [partition.columns[0]]
-    batches = [natural_batch(columns, batch, for_pandas=True) for batch in reader.batches(partition, columns, clauses, math.inf)]
+    batches = [natural_batch(columns, batch, for_pandas=True) for batch in _joined(reader.batches(partition, columns, clauses, math.inf))]
     frame = _frame(batches, columns)
     return frame if names else frame[[]]
+
+
+def _joined(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    group, size = [], 0
+    for batch in batches:
+        group.append(batch)
+        if (size := size + batch.get_total_buffer_size()) >= JOINED_BYTES:
+            yield pa.concat_batches(group)
+            group, size = [], 0
+    if group:
+        yield pa.concat_batches(group)
 
 
 def _frame(batches: Sequence[pa.RecordBatch], columns: Sequence[Column]) -> pd.DataFrame:

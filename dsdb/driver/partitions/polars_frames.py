@@ -12,10 +12,8 @@ from polars.io.plugins import register_io_source
 from dsdb.driver.frames.natural_frames import to_polars
 from dsdb.driver.frames.natural_types import natural_batch, natural_schema
 from dsdb.driver.partitions.filters import MIRRORED, FilteredColumn, joined
-from dsdb.driver.partitions.reading import Descriptor, Reader, columns_by_name
+from dsdb.driver.partitions.reading import HELD_BYTES, Descriptor, Reader, columns_by_name
 
-HELD_BYTES = 256 << 20
-"""A partition up to this size is received whole, so that it can be read again if its node is lost."""
 _OPERATORS = {"Eq": "=", "NotEq": "<>", "Lt": "<", "LtEq": "<=", "Gt": ">", "GtEq": ">="}
 
 

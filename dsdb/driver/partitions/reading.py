@@ -5,12 +5,13 @@
 Invariants:
 - A descriptor has no user, password, role or address.  The reader brings these, and its own cluster names the node.
 - A read has a session of its own, with the reader's role and settings.  Only `SHARED_SETTINGS` come from the descriptor.
-- A failed read is repeated only while none of its rows has been passed on.
+- A failed read is repeated, and skips the rows that it has passed on.  That needs the order of a key, so other rows are held back.
 """
 
 import copy
 import json
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
@@ -29,8 +30,9 @@ from dsdb.driver.statement_text import first_word, has_several
 from dsdb.driver.target import Target
 from dsdb.errors import DatabaseError, Error, error_of
 from dsdb.files.client_columns import for_clients
-from dsdb.protocol.messages import Column
-from dsdb.sql.parse.session.result_partitions import SHARED_SETTINGS
+from dsdb.protocol.messages import Batch, Column, Complete, Schema
+from dsdb.sql.parse.session.result_partitions import SHARED_SETTINGS, parse_token
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked
 
@@ -38,6 +40,10 @@ RETRY_S, PAUSE_S = 30.0, 0.25
 """A read is repeated for so long after its first failure, with such pauses.  Other nodes take over within seconds."""
 CONNECT_S = 2.0
 """Time limit for connecting to the node of a partition.  It is short, because any other will do."""
+HELD_BYTES = 256 << 20
+"""So much of a partition without the order of a key is received before any of it is passed on."""
+COMPARED_ROWS = 1024
+"""A repeated read compares up to so many of the last rows that it skips, because a policy or a view may have changed."""
 _TRANSIENT = ("08001", "08004", "08006", "40", "53000", "53300", "57P")
 _IDENTITY = {"session_authorization": 1, "role": 2}
 """These settings come last, because they may give up the right to set others."""
@@ -110,31 +116,13 @@ class Reader:
 
     def result(self, partition: Descriptor, io: Io) -> Inline | Streamed:
         """Begin to read all columns.  The connection closes when the result is deleted.  Raises Error."""
-        return _retried(lambda: self._open(partition, None, "", io)[1], io)
+        return _Read(partial(self._open, partition, None, "", io), partition, HELD_BYTES, io).result()
 
     def batches(self, partition: Descriptor, columns: Sequence[Column], clauses: str, held_bytes: float) -> Iterator[pa.RecordBatch]:
-        """Read some columns with the types of the wire.  Raises Error.
-
-        clauses: WHERE and LIMIT.  held_bytes: so much is received before the first batch is returned, and survives the loss of the node.
-        """
-
-        def begin() -> tuple[Session, list[pa.RecordBatch], Iterator[pa.RecordBatch]]:
-            connection, result = self._open(partition, columns, clauses, BLOCKING)
-            held, size, rest = [], 0, _batches(result)
-            try:
-                while size < held_bytes and (batch := next(rest, None)) is not None:
-                    held.append(batch)
-                    size += batch.get_total_buffer_size()
-            except BaseException:
-                connection.close()
-                raise
-            return connection, held[::-1], rest
-
-        connection, held, rest = _retried(begin, BLOCKING)
-        with closing(connection):
-            while held:
-                yield held.pop()
-            yield from rest
+        """Read some columns with the types of the wire.  clauses: WHERE and LIMIT.  held_bytes: see HELD_BYTES.  Raises Error."""
+        with closing(_Read(partial(self._open, partition, columns, clauses, BLOCKING), partition, held_bytes, BLOCKING)) as read:
+            while (batch := read.next_batch()) is not None:
+                yield batch
 
     def _open(self, partition: Descriptor, columns: Sequence[Column] | None, clauses: str, io: Io) -> tuple[Session, Inline | Streamed]:
         names = "*" if columns is None else ", ".join([quoted_name(each.name) for each in columns])
@@ -174,6 +162,92 @@ class Reader:
                 return connection
         self._unreachable.add(address)
         return None
+
+
+class _Read:
+    """A read of a partition that continues in a new session if its own fails.  For a cursor it is the `results.Source`."""
+
+    def __init__(self, begin: Callable[[], tuple[Session, Inline | Streamed]], partition: Descriptor, held_bytes: float, io: Io) -> None:
+        self._begin, self._io = begin, io
+        self._is_by_key = parse_token(partition.token).is_by_key
+        self._held_bytes = 0 if self._is_by_key else held_bytes
+        self._held: deque[pa.RecordBatch] = deque()
+        self._session: Session | None = None
+        # The number of rows that were passed on, and the last of them.
+        self._passed = 0
+        self._last: pa.RecordBatch | None = None
+        _retried(self._open, io)
+
+    def result(self) -> Inline | Streamed:
+        """Return the rows for a cursor."""
+        if isinstance(first := self._result, Inline):
+            self.close()
+            return first
+        self._types = first.schema.types
+        columns = msgspec.Raw(msgspec.msgpack.encode(first.shape.columns))
+        return Streamed(self, Schema(stream=0, columns=columns, arrow=memoryview(first.schema.serialize())))
+
+    def next_batch(self) -> pa.RecordBatch | None:
+        """Return the next batch, or None at the end.  Raises Error."""
+        batch = _retried(self._receive, self._io) if self._is_by_key or not self._passed else self._receive()
+        if batch is not None and batch.num_rows:
+            self._passed += batch.num_rows
+            self._last = batch[-COMPARED_ROWS:]
+        return batch
+
+    def next_message(self, stream: int) -> Batch | Complete:
+        """Return the next batch as a message.  Raises Error."""
+        if (batch := self.next_batch()) is not None:
+            assert batch.schema.types == self._types, "the types of the wire depend only on the columns"
+            return Batch(stream=stream, arrow=memoryview(batch.serialize()))
+        self.close()
+        return Complete(stream=stream, tag=self._result.tag, row_count=self._passed)
+
+    def give_credit(self, stream: int, credit_bytes: int) -> None:
+        """Do nothing, because the session's own result gives the credit."""
+
+    def close(self, stream: int = 0) -> None:
+        """Close the present session."""
+        session, self._session = self._session, None
+        if session is not None:
+            session.close()
+
+    cancel_stream = abandon = close
+
+    def _open(self) -> None:
+        self._session, self._result = self._begin()
+        self._rest = _batches(self._result)
+        self._held.clear()
+
+    def _receive(self) -> pa.RecordBatch | None:
+        try:
+            if self._session is None:
+                self._open()
+                self._skip()
+            size = 0
+            while not self._passed and size < self._held_bytes and (batch := next(self._rest, None)) is not None:
+                self._held.append(batch)
+                size += batch.get_total_buffer_size()
+            return self._held.popleft() if self._held else next(self._rest, None)
+        except BaseException:
+            self.close()
+            raise
+
+    def _skip(self) -> None:
+        """Drop the rows that were passed on.  Raises Error."""
+        if self._last is None:
+            return
+        columns = [ResultColumn(each.name, each.type) for each in self._result.shape.columns]
+        left, last = self._passed, list[tuple[Any, ...]]()
+        while left > 0 and (batch := next(self._rest, None)) is not None:
+            last += rows_of_batch(batch[:left][max(left - self._last.num_rows, 0) :], columns)
+            if batch.num_rows > left:
+                self._held.append(batch[left:])
+            left -= batch.num_rows
+        # As texts, NaNs are equal.
+        if repr(last) != repr(rows_of_batch(self._last, columns)):
+            hint = "A policy or a view may have changed.  Drop the partition's rows, and read it again."
+            raise error_of("55000", "the partition has other rows than before its read was interrupted", hint=hint)
 
 
 def divide(

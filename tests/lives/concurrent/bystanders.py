@@ -1,6 +1,6 @@
-"""The clients that only watch or tidy up: a long reader, dumps and backups, changefeeds, and drops of other tables.
+"""The clients that only watch or tidy up: a long reader, a reader of partitions, dumps and backups, changefeeds, and drops of other tables.
 
-None of them may fail because of a migration, and each snapshot or copy must agree with the ledger and with its own constraints.
+Only partitions may be refused because of a migration.  Each snapshot or copy must agree with the ledger and with its own constraints.
 """
 
 import contextlib
@@ -13,10 +13,11 @@ from pathlib import Path
 
 from psycopg.conninfo import make_conninfo
 
+import dsdb
 from tests.differential.pg_dump import ToolError, installed_tools, new_database
-from tests.lives.clients import Client, PsycopgClient
+from tests.lives.clients import Answer, Client, PsycopgClient
 from tests.lives.concurrent.ledger import Item, Span
-from tests.lives.concurrent.life import FaultError, Life, Snapshot, noted_in, since
+from tests.lives.concurrent.life import ITEMS, FaultError, Life, Snapshot, noted_in, since
 from tests.lives.families.feeds import CATCH_UP_S, Receiver
 from tests.lives.servers import DATABASE
 
@@ -41,6 +42,32 @@ def read_for_long(life: Life) -> None:
                 raise FaultError("the long reader's rows have changed", "")
             life.ask(client, "COMMIT")
             life.counts["long reader"]["ok"] += 1
+
+
+def read_partitions(life: Life) -> None:
+    """Divide a scan, and read its partitions later on any nodes.  Together they must be the snapshot of the dividing statement."""
+    chance = life.random("partitions")
+    while not life.is_over.wait(chance.uniform(0.5, 2)):
+        began, rows = time.monotonic(), []
+        try:
+            with life.connect(chance.randrange(9)) as client:
+                partitions, _ = client.connection.cursor().adbc_execute_partitions(ITEMS, partitions=chance.choice((None, 2, 3)))
+            span = since(began)
+            for partition in partitions:
+                life.is_over.wait(chance.uniform(0, 0.3))
+                with life.connect(chance.randrange(9)) as client:
+                    rows += client.connection.cursor().adbc_read_partition(partition).fetchall()
+        except dsdb.DatabaseError as error:
+            is_migrating = any(entry.overlaps(since(began)) for entry in life.ledger.journals[0].entries)
+            answer = Answer(sqlstate=error.sqlstate, message=str(error))
+            life.judge("the reader of partitions", ITEMS, answer, since(began), ["55000"] * is_migrating)
+            life.counts["partitions"][error.sqlstate] += 1
+            continue
+        items = {row[0]: Item(*row[1:5]) for row in rows}
+        if [row[0] for row in rows] != sorted(items):
+            raise FaultError("partitions repeat a key or are out of order", str([row[0] for row in rows]))
+        life.spoil(life.ledger.item_faults(items, span), "partitions")
+        life.counts["partitions"]["ok"] += 1
 
 
 def drop_other_tables(life: Life) -> None:

@@ -18,7 +18,8 @@ from tests.lives.servers import DATABASE, Servers
 SERIALIZATION_FAILURE, DEADLOCK, UNDEFINED_COLUMN = "40001", "40P01", "42703"
 _N = "coalesce(to_jsonb(items) ->> 'n', to_jsonb(items) ->> 'm')::bigint"
 """The column `n`, also while it is moved away."""
-_ROWS = f"SELECT id, {_N}, code, owner, note, 1 FROM items UNION ALL SELECT id, 0, 0, 0, '', 0 FROM events"
+ITEMS = f"SELECT id, {_N}, code, owner, note, 1 FROM items"
+_ROWS = f"{ITEMS} UNION ALL SELECT id, 0, 0, 0, '', 0 FROM events"
 
 
 class Finding(NamedTuple):

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.lives.concurrent.bystanders import Feeds, drop_other_tables, make_copies, read_for_long
+from tests.lives.concurrent.bystanders import Feeds, drop_other_tables, make_copies, read_for_long, read_partitions
 from tests.lives.concurrent.life import Finding, Life
 from tests.lives.concurrent.migrator import Migrator
 from tests.lives.concurrent.shape import create_schema
@@ -73,6 +73,8 @@ def _start_clients(life: Life, folder: Path) -> threading.Event:
     for _ in range(WRITERS):
         life.start(write_in_loop, life.ledger.new_journal(), may_write, WRITER_PAUSE_S)
     life.start(read_for_long)
+    if not life.is_on_postgres:
+        life.start(read_partitions)
     life.start(drop_other_tables)
     life.start(make_copies, folder)
     return may_write
