@@ -330,22 +330,23 @@ class Cursor:
 
         return self._fetch_received(partial(natural_table, self._check_has_rows().shape.columns, for_pandas=True))
 
-    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        """Stream the remaining rows to another library, with the types of `arrow`."""
+    def arrow_batches(self, *, exact: bool = False) -> "Iterator[pa.RecordBatch]":
+        """Return an iterator that receives the remaining rows in batches, with the types of `arrow`.  exact: as for `df`."""
+        return self._natural_batches(self._check_has_rows(), exact=exact)
+
+    def natural_reader(self, *, for_pandas: bool = False) -> "pa.RecordBatchReader":
+        """Return a reader of the remaining rows.  Only reading fetches them, because DuckDB opens a first stream just for its schema."""
         import pyarrow as pa
 
         from dsdb.driver.frames.natural_types import natural_stream
 
         result = self._check_has_rows()
+        schema, _ = natural_stream(result.shape.columns, *self._peek_batch(result), for_pandas=for_pandas)
+        return pa.RecordBatchReader.from_batches(schema, self._natural_batches(result, for_pandas=for_pandas))
 
-        # Only reading fetches rows, because DuckDB opens a first stream just for its schema.
-        def batches() -> "Iterator[pa.RecordBatch]":
-            if self._result is not result:
-                raise InterfaceError("the cursor has left the result of this stream", hint="Use another cursor for other statements.")
-            yield from natural_stream(result.shape.columns, *self._take_batches())[1]
-
-        schema, _ = natural_stream(result.shape.columns, *self._peek_batch(result))
-        return pa.RecordBatchReader.from_batches(schema, batches()).__arrow_c_stream__(requested_schema)
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        """Stream the remaining rows to another library, with the types of `arrow`."""
+        return self.natural_reader().__arrow_c_stream__(requested_schema)
 
     @property
     def is_streaming(self) -> bool:
@@ -598,6 +599,18 @@ class Cursor:
             self._at, self._is_unloaded = position
             self._put_back(received)
             raise
+
+    def _natural_batches(self, result: Inline | Streamed, *, exact: bool = False, for_pandas: bool = False) -> "Iterator[pa.RecordBatch]":
+        from dsdb.driver.frames.natural_types import natural_stream
+
+        self._check_is_at(result)
+        for batch in natural_stream(result.shape.columns, *self._take_batches(), exact=exact, for_pandas=for_pandas)[1]:
+            yield batch
+            self._check_is_at(result)
+
+    def _check_is_at(self, result: Inline | Streamed) -> None:
+        if self._result is not result:
+            raise InterfaceError("the cursor has left the result of this stream", hint="Use another cursor for other statements.")
 
     def _take_batches(self) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
         """Return the remaining rows with the types of the wire."""

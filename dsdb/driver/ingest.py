@@ -97,14 +97,15 @@ def ingest(
     if not isinstance(data, text_rows.GuessedSource):
         source = TableSource(data, what="what is ingested", index=index, keep_types=keep_types, truncate_nanoseconds=truncate_nanoseconds)
     makes_types = keep_types and mode not in _OF_EXISTING
-    of_types = "" if schema == "pg_temp" else qualifier  # types cannot be temporary
+    of_types = None if schema == "pg_temp" else qualifier
     kept = (lambda owner: KeptTypes(data, source.arrow_schema, source.table, of_types, owner)) if makes_types else None
     retries = Retries(ATTEMPTS_MAX, _PAUSE_SECONDS)
     while True:
         given = Given(source, progress=progress)
         is_own = not connection.in_transaction
         try:
-            return _attempt(connection, partial(_run, connection, table, source, mode, key, given, kept), is_one=mode in _OF_EXISTING)
+            count = _attempt(connection, partial(_run, connection, table, source, mode, key, given, kept), is_one=mode in _OF_EXISTING)
+            break
         except text_rows.TypesChangedError:
             # This happens at most once, because the source has now read all of its rows.
             continue
@@ -112,6 +113,9 @@ def ingest(
             if not is_own or given.is_consumed or (pause_s := retries.pause_after(error)) is None:
                 raise
             connection.pause(pause_s)
+    if makes_types or mode == "replace":
+        _drop_unused_types(connection)
+    return count
 
 
 def _attempt(connection: IngestConnection, run: Callable[[], int], *, is_one: bool) -> int:
@@ -164,6 +168,21 @@ def _create_type(connection: IngestConnection, statement: str) -> None:
             raise
         connection.run_statement("ROLLBACK TO _dsdb_type", ())
     connection.run_statement("RELEASE _dsdb_type", ())
+
+
+def _drop_unused_types(connection: IngestConnection) -> None:
+    """Drop the user's kept types that nothing uses.  If another session is in the way, they stay until the next ingest."""
+    from dsdb.driver.frames.kept_types import DROPPABLE_TYPES, UNUSED_TYPES
+
+    is_committed = not connection.in_transaction
+    try:
+        with connection.transaction():
+            # The first query is cheap, and spares most users the second.  A dropped type may leave others unused.
+            while _rows(connection, DROPPABLE_TYPES) and (unused := _rows(connection, UNUSED_TYPES)):
+                connection.run_statement(f"DROP TYPE {', '.join(f'{quoted(schema)}.{quoted(name)}' for schema, name in unused)}", ())
+    except DatabaseError as error:
+        if not is_committed and isinstance(error, OperationalError):
+            raise
 
 
 def _rows(connection: IngestConnection, query: str) -> list[tuple[Any, ...]]:

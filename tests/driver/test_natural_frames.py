@@ -206,6 +206,41 @@ def test_the_functions_of_pandas_join_a_transaction_or_name_the_way(connection: 
     assert connection.execute("TABLE prices").df().empty
 
 
+@pytest.mark.parametrize(("way", "half"), [("frames", 0.5), ("adbc", Decimal("0.5"))])
+def test_read_sql_takes_parameters_and_returns_chunks(connection: Connection, way: str, half: object) -> None:
+    query, other = "SELECT n, n * 0.5 AS x FROM generate_series(1, :last) n ORDER BY n", getattr(connection, way)
+    whole = pd.read_sql(query, other, params={"last": 300}, index_col="n")
+    assert (len(whole), whole["x"][1], isinstance(whole["x"][1], type(half))) == (300, half, True)
+    for last, sizes in ((300, [140, 140, 20]), (280, [140, 140]), (0, [0])):
+        chunks = list(pd.read_sql_query(query, other, params={"last": last}, index_col="n", chunksize=140))
+        assert list(map(len, chunks)) == sizes
+        pd.testing.assert_frame_equal(pd.concat(chunks), whole.head(last))
+
+
+def test_a_stream_fails_if_its_cursor_moves_on(connection: Connection) -> None:
+    batches = (cursor := connection.execute(MANY)).arrow_batches()
+    next(batches)
+    cursor.execute("SELECT 1")
+    with pytest.raises(dsdb.InterfaceError, match="another cursor"):
+        next(batches)
+
+
+def test_an_ingest_drops_the_kept_types_that_nothing_uses(connection: Connection) -> None:
+    def kinds_after(table: str, frame: object, keep_types: bool = True) -> list[str]:
+        connection.cursor().adbc_ingest(table, frame, "replace", db_schema_name="tidy", keep_types=keep_types)
+        names = connection.execute("SELECT typname FROM pg_type WHERE typnamespace = 'tidy'::regnamespace AND typname LIKE 'frame%'")
+        return sorted(name.split()[1] for (name,) in names)
+
+    connection.execute('CREATE SCHEMA tidy; CREATE DOMAIN tidy."frame own face" AS int')
+    nested = pl.DataFrame({"box": [{"w": [1]}]}, {"box": pl.Struct({"w": pl.List(pl.UInt8)})})
+    assert kinds_after("a", nested) == ["own", "struct", "uint8"]
+    for label in "xy":
+        assert kinds_after("b", pd.DataFrame({"c": pd.Categorical([label])})) == ["category", "own", "struct", "uint8"]
+    connection.execute("DROP TABLE tidy.a")
+    with connection.transaction():
+        assert kinds_after("b", nested, keep_types=False) == ["own"]
+
+
 def test_the_async_driver_has_the_same_frames() -> None:
     async def run() -> None:
         async with await dsdb.connect_async(autocommit=True) as connection:
@@ -219,6 +254,10 @@ def test_the_async_driver_has_the_same_frames() -> None:
                 with pytest.raises(dsdb.InterfaceError, match=r"await cursor\.arrow"):
                     pa.table(cursor)
                 assert (await getattr(cursor, method)(exact=True))["x"].to_numpy().sum() == 22_575
+            cursor = await connection.execute(MANY)
+            parts = [(cursor.rowcount, batch["x"].to_numpy().sum()) async for batch in cursor.arrow_batches()]
+            assert parts[1][0] == -1, "batches come before the result has ended"
+            assert sum(part for _, part in parts) == 22_575
 
     asyncio.run(run())
 
@@ -234,3 +273,6 @@ def test_a_temporary_table_keeps_the_order_of_categories_or_refuses_it(connectio
         connection.cursor().adbc_ingest("grades", falling, keep_types=True, temporary=True)
     connection.cursor().adbc_ingest("grades", rising, keep_types=True, temporary=True)
     assert connection.execute("TABLE grades").df()["grade"].dtype == rising["grade"].dtype
+    with connection.clone() as other:
+        other.cursor().adbc_ingest("marks", rising, "replace")
+    assert connection.cursor().adbc_ingest("grades", rising, "append", temporary=True) == 2

@@ -94,10 +94,17 @@ class AsyncCursor:
         """Return the remaining rows as an Arrow table with types that compute."""
         return await self._connection.call(self._blocking.arrow, exact=exact)
 
+    async def arrow_batches(self, *, exact: bool = False) -> "AsyncIterator[pa.RecordBatch]":
+        """Receive the remaining rows in batches, with the types of `arrow`."""
+        batches = self._blocking.arrow_batches(exact=exact)
+        while (batch := await self._connection.call(lambda: next(batches, None))) is not None:
+            yield batch
+
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
         """Give a result that has arrived to another library.  Raises InterfaceError for a larger one, because this cannot await."""
         if self._blocking.is_streaming:
-            raise InterfaceError("an Arrow stream cannot await the rows of a large result", hint="Pass `await cursor.arrow()` instead.")
+            hint = "Pass `await cursor.arrow()` instead, or use `async for batch in cursor.arrow_batches()`."
+            raise InterfaceError("an Arrow stream cannot await the rows of a large result", hint=hint)
         return self._blocking.__arrow_c_stream__(requested_schema)
 
     def _repr_html_(self) -> str:

@@ -6,6 +6,7 @@ frame.to_sql("t", connection.adbc)                Cursor.adbc_ingest
 `connection.frames` does the same with `natural_types`, and within the user's transaction.
 """
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.frames.data_frames import library
@@ -51,8 +52,11 @@ class AdbcConnection:
 
     def __init__(self, connection: PlainConnection) -> None:
         """Raises ModuleNotFoundError if ADBC's package is not installed."""
+        from dsdb.driver.frames.read_sql import extend_read_sql
+
         # pandas asks whether a connection is an instance of this abstract class.
         library("adbc_driver_manager.dbapi", "adbc").Connection.register(AdbcConnection)
+        extend_read_sql(AdbcConnection)
         self._connection = connection
         self.rollback = connection.rollback
         self.close = connection.close
@@ -120,6 +124,7 @@ class _FramesCursor:
     def __init__(self, cursor: Any) -> None:
         self.execute, self.adbc_ingest, self.close = cursor.execute, cursor.adbc_ingest, cursor.close
         self.fetch_arrow_table = cursor.arrow_for_pandas
+        self.fetch_record_batch = partial(cursor.natural_reader, for_pandas=True)
 
     def __enter__(self) -> "_FramesCursor":
         return self

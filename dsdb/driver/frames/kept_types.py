@@ -28,6 +28,13 @@ from dsdb.sql.types.sql_type import JSONB, SqlType
 LABELS_MAX = 1_000
 """More unordered categories are stored as text, because each result has all labels of its enums."""
 _NAME_LETTERS_MAX = 63
+_HASH_DIGITS, _TEMPORARY_HASH_DIGITS = 12, 10
+"""Other sessions cannot see that a temporary table uses a type, so the name of that type must not match DROPPABLE_TYPES."""
+DROPPABLE_TYPES = f"""
+SELECT n.nspname, t.typname FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
+WHERE t.typname ~ '^frame .+ [0-9a-f]{{{_HASH_DIGITS}}}$' AND pg_get_userbyid(t.typowner) = current_user"""
+_USED = "SELECT refobjid FROM pg_catalog.pg_depend WHERE deptype = 'n'"
+UNUSED_TYPES = f"{DROPPABLE_TYPES} AND t.oid NOT IN ({_USED}) AND t.typarray NOT IN ({_USED})"
 _NAME = re.compile(r"frame (?:(nullable|object|pyarrow) )?(.*?) ?\b[0-9a-f]+")
 _JSON_ITEMS = re.compile(r"u?int[0-9]+|float|double|bool|string")
 
@@ -52,9 +59,13 @@ class KeptTypes:
     columns: their names in SQL.  statements: those that create them, in order; a type may exist already.
     """
 
-    def __init__(self, data: Any, schema: pa.Schema, table: pa.Table | None, qualifier: str, owner: str) -> None:
-        """data: what the user gave; table: its rows, unless it streams; qualifier: the quoted SQL schema with its dot, or nothing."""
-        self._qualifier, self._owner = qualifier, owner
+    def __init__(self, data: Any, schema: pa.Schema, table: pa.Table | None, qualifier: str | None, owner: str) -> None:
+        """data: what the user gave; table: its rows, unless it streams.
+
+        qualifier: the quoted SQL schema with its dot, or ""; None for a temporary table, whose types cannot be temporary.
+        """
+        self._qualifier, self._owner = qualifier or "", owner
+        self._hash_digits = _TEMPORARY_HASH_DIGITS if qualifier is None else _HASH_DIGITS
         self.statements: list[str] = []
         self.columns: list[str] = []
         libraries = {base.__module__.partition(".")[0] for base in type(data).__mro__}
@@ -103,7 +114,7 @@ class KeptTypes:
 
     def _define(self, what: str, words: str, definition: str) -> str:
         digest = hashlib.sha256(f"{self._owner} {definition}".encode()).hexdigest()
-        name = f"frame {words} {digest[:12]}"[:_NAME_LETTERS_MAX]
+        name = f"frame {words} {digest[: self._hash_digits]}"[:_NAME_LETTERS_MAX]
         written = self._qualifier + quoted_name(name)
         if (statement := f"CREATE {what} {written} AS {definition}") not in self.statements:
             self.statements.append(statement)

@@ -62,8 +62,9 @@ def natural_table(
     converted = []
     for column, values in zip(columns, pa.Table.from_batches(shaped, schema).columns):
         converter = _Converter(column, exact, for_pandas, is_whole=True)
-        # A whole column of decimals or dates becomes one array, which pandas takes without a copy.
-        is_one = len(values) and column.type.kind in (Kind.DECIMAL, Kind.DATE) and kept_of(column.exposed_type) is None
+        # Most columns stay as they are.  One of decimals or dates becomes one array, which pandas takes without a copy.
+        needs_chunks = pa.types.is_nested(values.type) or column.type.kind in (Kind.INTERVAL, Kind.UUID)
+        is_one = len(values) and not needs_chunks and kept_of(column.exposed_type) is None
         try:
             chunks = _chunks(converter.convert(values)) if is_one else list(map(converter.convert, values.chunks))
         except _NarrowTypeError:
@@ -88,11 +89,12 @@ def natural_batch(columns: Sequence[Column], batch: pa.RecordBatch, *, exact: bo
 
 
 def natural_stream(
-    columns: Sequence[Column], schema: pa.Schema, batches: Iterable[pa.RecordBatch], *, exact: bool = False
+    columns: Sequence[Column], schema: pa.Schema, batches: Iterable[pa.RecordBatch], *, exact: bool = False, for_pandas: bool = False
 ) -> tuple[pa.Schema, Iterator[pa.RecordBatch]]:
     """Convert a stream, whose first batch decides on the depth of lists.  Raises DataError, also later."""
     schema, shaped = for_clients(_with_plain_decimals(columns), schema, iter(batches))
-    return _converted(columns, _empty(schema), exact, False).schema, (_converted(columns, batch, exact, False) for batch in shaped)
+    converted = (_converted(columns, batch, exact, for_pandas) for batch in shaped)
+    return _converted(columns, _empty(schema), exact, for_pandas).schema, converted
 
 
 def _are_unsigned(values: pa.ChunkedArray) -> bool:

@@ -1,0 +1,78 @@
+"""Lets `pandas.read_sql` take `params` and `chunksize` on dsdb's ADBC connections.
+
+pandas refuses both before it calls the driver.  So this wraps its method, runs the query, and hands it the result to convert.
+
+Invariants:
+- Calls on other connections, and calls without these options, reach pandas unchanged.
+"""
+
+import functools
+from collections.abc import Iterator
+from typing import Any
+
+import pyarrow as pa
+
+
+@functools.cache
+def extend_read_sql(connection_class: type) -> None:
+    """Wrap pandas' method for the connections of a class, if pandas is installed and has that method."""
+    try:
+        from pandas.io.sql import ADBCDatabase
+
+        original = ADBCDatabase.read_query
+    except (ImportError, AttributeError):
+        return
+
+    @functools.wraps(original)
+    def read_query(database: Any, sql: str, *arguments: Any, **options: Any) -> Any:
+        parameters, chunk_rows = options.get("params"), options.get("chunksize")
+        is_ours = isinstance(database.con, connection_class)
+        if not is_ours or (parameters is None and chunk_rows is None):
+            return original(database, sql, *arguments, **options)
+        if chunk_rows is not None and chunk_rows < 1:
+            raise ValueError(f"chunksize is {chunk_rows}, expected at least 1")
+
+        def frame_of(table: pa.Table) -> Any:
+            return original(ADBCDatabase(_Fetched(table)), sql, *arguments, **options | {"params": None, "chunksize": None})
+
+        cursor = database.con.cursor()
+        cursor.execute(sql, parameters)
+        if chunk_rows is None:
+            return frame_of(cursor.fetch_arrow_table())
+        return map(frame_of, _chunks(cursor.fetch_record_batch(), chunk_rows))
+
+    ADBCDatabase.read_query = read_query
+
+
+def _chunks(reader: pa.RecordBatchReader, rows: int) -> Iterator[pa.Table]:
+    """Yield tables of so many rows, and then the rest.  As with other connections, an empty result is one empty table."""
+    rest, has_yielded = pa.Table.from_batches([], reader.schema), False
+    for batch in reader:
+        rest = pa.concat_tables([rest, pa.Table.from_batches([batch])])
+        while len(rest) >= rows:
+            yield rest.slice(0, rows)
+            rest, has_yielded = rest.slice(rows), True
+    if len(rest) or not has_yielded:
+        yield rest
+
+
+class _Fetched:
+    """A connection and its cursor, whose result has been fetched already."""
+
+    def __init__(self, table: pa.Table) -> None:
+        self._table = table
+
+    def cursor(self) -> "_Fetched":
+        return self
+
+    def execute(self, sql: str) -> None:
+        """Do nothing, because the query has run."""
+
+    def fetch_arrow_table(self) -> pa.Table:
+        return self._table
+
+    def __enter__(self) -> "_Fetched":
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        """Do nothing, because nothing is open."""
