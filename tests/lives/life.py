@@ -102,6 +102,8 @@ class Life:
         """Ends what commands have started."""
         self.sequences_may_differ = False
         """A write has failed, perhaps after taking numbers."""
+        self._changes_of_commands: list[tuple[int, str]] = []
+        """Places in the script, with statements."""
         self._memories: dict[type, Any] = {}
         self.inspector = Session(servers, "psycopg", 1)
         """The session of commands: root, in UTC."""
@@ -124,10 +126,22 @@ class Life:
             session.schema = read_schema(session.theirs.connection)
         return session.schema
 
+    def forget_schemas(self) -> None:
+        """Make all sessions read the schema again."""
+        for each in (self.inspector, *self.sessions.values()):
+            each.schema = None
+
+    def note_change(self, sql: str) -> None:
+        """Record that the running command has changed the schema by a statement."""
+        self._changes_of_commands.append((len(self.script) - 1, sql))
+        self.forget_schemas()
+
     def has_run(self, pattern: str, since: int) -> bool:
         """Return whether a statement that matches the pattern has succeeded, from a place in the script on."""
         steps = zip(self.script[since:], self.outcomes[since:])
-        return any(isinstance(step, Statement) and outcome == "ok" and re.search(pattern, step.sql) for step, outcome in steps)
+        texts = [step.sql for step, outcome in steps if isinstance(step, Statement) and outcome == "ok"]
+        texts += [sql for place, sql in self._changes_of_commands if place >= since]
+        return any(re.search(pattern, sql) for sql in texts)
 
     def run(self, step: Step) -> str:
         """Take a step, and return its outcome: ok, a SQLSTATE, known, skipped, FAULT, or what a command says."""
@@ -170,8 +184,7 @@ class Life:
             theirs = session.theirs.run(step.sql, step.parameters)
         self.sequences_may_differ |= bool(theirs.sqlstate) and step.sql.startswith(WRITES)
         if not step.sql.startswith(_READS + WRITES) and session.theirs.status != "failed":
-            for each in (self.inspector, *self.sessions.values()):
-                each.schema = None
+            self.forget_schemas()
         title = _difference(step.sql, ours, theirs)
         if title is None and session.ours.status != session.theirs.status:
             raise DifferenceError(f"the transaction is {session.ours.status}, not {session.theirs.status}", str(ours), ends_life=True)

@@ -26,6 +26,11 @@ b> INSERT INTO "Order" (id, at) SELECT i, '2020-03-01' FROM generate_series(1, 2
 a> ALTER TABLE "Order" ADD body text, ADD data bytea
 b> UPDATE "Order" SET body = repeat(md5(id::text), 150 * id), data = repeat('ab', 20 * id)::bytea
 a> SELECT lo_from_bytea(1, 'large')
+\ingest public t kept 5 calm open
+\duckdb b 'CREATE VIEW v AS FROM t SELECT * EXCLUDE (a, d)' 'CREATE VIEW v AS SELECT "Qty", c FROM t'
+\round_trip v pl '"Qty"' c
+\file parquet 'SELECT a FROM t' 'SELECT a FROM FILE AS f WHERE a > 2'
+\divide 'SELECT id::text, m::text FROM "Order"' NONE 2
 \bounds SPLIT 2
 \place 0 three
 \place 1 anywhere
@@ -41,6 +46,7 @@ b> UPDATE "Order" SET body = body || 'x' WHERE id = 3
 \bounds UNSPLIT 2
 \feed_copy
 \past 1
+\old_partitions
 \increment
 \restore_moment
 \restore_cluster
