@@ -215,6 +215,8 @@ def test_read_sql_takes_parameters_and_returns_chunks(connection: Connection, wa
         chunks = list(pd.read_sql_query(query, other, params={"last": last}, index_col="n", chunksize=140))
         assert list(map(len, chunks)) == sizes
         pd.testing.assert_frame_equal(pd.concat(chunks), whole.head(last))
+    with pytest.raises(NotImplementedError, match="in batches anyway"):
+        whole.to_sql("halves", other, chunksize=10)
 
 
 def test_a_stream_fails_if_its_cursor_moves_on(connection: Connection) -> None:

@@ -7,15 +7,22 @@ Invariants:
 """
 
 import functools
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pyarrow as pa
 
+_HINTS = {
+    "read_query": "Leave the option out, or use a connection of SQLAlchemy.",
+    "read_table": "With a query instead of the name of a table, chunksize works.  A connection of SQLAlchemy takes all options.",
+    "to_sql": "Leave the option out: dsdb sends the rows in batches anyway.  A connection of SQLAlchemy takes all options.",
+}
+"""For the options that pandas still refuses, by its method."""
+
 
 @functools.cache
 def extend_read_sql(connection_class: type) -> None:
-    """Wrap pandas' method for the connections of a class, if pandas is installed and has that method."""
+    """Wrap pandas' methods for the connections of a class, if pandas is installed and has them."""
     try:
         from pandas.io.sql import ADBCDatabase
 
@@ -26,8 +33,7 @@ def extend_read_sql(connection_class: type) -> None:
     @functools.wraps(original)
     def read_query(database: Any, sql: str, *arguments: Any, **options: Any) -> Any:
         parameters, chunk_rows = options.get("params"), options.get("chunksize")
-        is_ours = isinstance(database.con, connection_class)
-        if not is_ours or (parameters is None and chunk_rows is None):
+        if not isinstance(database.con, connection_class) or (parameters is None and chunk_rows is None):
             return original(database, sql, *arguments, **options)
         if chunk_rows is not None and chunk_rows < 1:
             raise ValueError(f"chunksize is {chunk_rows}, expected at least 1")
@@ -42,6 +48,21 @@ def extend_read_sql(connection_class: type) -> None:
         return map(frame_of, _chunks(cursor.fetch_record_batch(), chunk_rows))
 
     ADBCDatabase.read_query = read_query
+    for name, hint in _HINTS.items():
+        setattr(ADBCDatabase, name, _with_hint(getattr(ADBCDatabase, name), hint, connection_class))
+
+
+def _with_hint(method: Callable[..., Any], hint: str, connection_class: type) -> Callable[..., Any]:
+    @functools.wraps(method)
+    def hinting(database: Any, *arguments: Any, **options: Any) -> Any:
+        try:
+            return method(database, *arguments, **options)
+        except NotImplementedError as error:
+            if isinstance(database.con, connection_class):
+                error.add_note(f"HINT: {hint}")
+            raise
+
+    return hinting
 
 
 def _chunks(reader: pa.RecordBatchReader, rows: int) -> Iterator[pa.Table]:

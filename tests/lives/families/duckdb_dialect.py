@@ -1,8 +1,8 @@
 """Queries and views in DuckDB's dialect.  PostgreSQL runs a statement of the same meaning, with the same role and settings."""
 
-from tests.lives.draw import Draw, kind, listed
+from tests.lives.draw import Draw, kind, listed, literal
 from tests.lives.known import known_difference
-from tests.lives.life import ALWAYS_WRONG, REFUSED, DifferenceError, Life, command, expect_rows
+from tests.lives.life import ALWAYS_WRONG, REFUSED, DifferenceError, Life, Session, command, expect_rows
 from tests.lives.script import Command, call
 
 
@@ -58,8 +58,19 @@ def duckdb(life: Life, name: str, ours: str, theirs: str) -> str:
         life.note_change(theirs)
     if found.sqlstate == expected.sqlstate:
         expect_rows("other rows", ours, found.rows, expected.rows)
+        if is_change and not found.sqlstate:
+            _copy_translation(life, session, ours.removeprefix("CREATE VIEW ").partition(" AS ")[0])
         return found.sqlstate
     life.is_over |= is_change
     if found.sqlstate not in ALWAYS_WRONG and known_difference(theirs, found, expected):
         return "known"
     raise DifferenceError(f"{found.sqlstate or 'success'}, not {expected.sqlstate or 'success'}", f"dsdb: {found}\nPostgreSQL: {expected}")
+
+
+def _copy_translation(life: Life, session: Session, view: str) -> None:
+    """Give PostgreSQL's view the text that dsdb has stored, so that their dumps are equal.  It must keep its columns and rows."""
+    ((text,),) = life.ask(f"SELECT pg_get_viewdef({literal(view)}::regclass)", session.ours).rows
+    before = session.theirs.run(f"TABLE {view}")
+    if (answer := session.theirs.run(f"CREATE OR REPLACE VIEW {view} AS {text}")).sqlstate:
+        raise DifferenceError("PostgreSQL refuses the translation", f"{text}\n{answer}", ends_life=True)
+    expect_rows("the translation has other rows", text, session.theirs.run(f"TABLE {view}").rows, before.rows)
