@@ -12,7 +12,7 @@ import dsdb
 from tests.lives.clients import Answer, Row
 from tests.lives.draw import RELATION_NAMES, Draw, kind, listed
 from tests.lives.life import ALWAYS_WRONG, REFUSED, DifferenceError, Life, Session, command, expect_rows
-from tests.lives.schema import Column, quoted
+from tests.lives.schema import Column, Relation, quoted
 from tests.lives.script import Command, call
 from tests.lives.servers import NODES
 
@@ -33,6 +33,11 @@ def _session(life: Life, role: str = "NONE", shift: int = 0) -> Iterator[tuple[S
         yield session, session.ours.connection
 
 
+def _lasting(draw: Draw, kinds: str) -> Relation:
+    """Return a relation that other sessions see too."""
+    return draw.pick(relation for relation in draw.schema.of_kind(kinds) if relation.schema != "pg_temp")
+
+
 def _texts(columns: list[Column]) -> str:
     return listed(f"{column}::text" for column in columns)
 
@@ -41,16 +46,16 @@ def _texts(columns: list[Column]) -> str:
 
 
 @kind(3)
-def ingest_frame(draw: Draw) -> Iterator[Command]:
-    # Only in PostgreSQL does another session's temporary object keep a table or a type from being dropped.
-    if not draw.life.schema().others_temporary:
-        place = draw.pick(draw.schema.schemas), draw.pick(RELATION_NAMES[:3])
-        yield call("ingest", *place, draw.one("kept", "kept", "plain"), draw.one(0, 5, 40), *draw.some(("calm", "it's", "ß"), 3))
+def ingest_frame(draw: Draw) -> Command:
+    place = draw.pick(draw.schema.schemas), draw.pick(RELATION_NAMES[:3])
+    return call("ingest", *place, draw.one("kept", "kept", "plain"), draw.one(0, 5, 40), *draw.some(("calm", "it's", "ß"), 3))
 
 
 @command
 def ingest(life: Life, schema: str, name: str, types: str, count: str, *labels: str) -> str | None:
     """Replace a table by a frame.  PostgreSQL gets the driver's schema changes and the same rows, so the table lives on in both."""
+    if life.schema().others_temporary:
+        return "skipped"  # only in PostgreSQL would they keep a table or a type from being dropped
     rows = [(n, n if n % 3 else None, labels[n % len(labels)], n / 4) for n in range(int(count))]
     dtypes = {"a": "int64", "Qty": "UInt8", "c": pd.CategoricalDtype(labels), "d": "float64"}
     frame, table = pd.DataFrame(rows, columns=list(dtypes)).astype(dtypes), f"{quoted(schema)}.{quoted(name)}"
@@ -75,7 +80,7 @@ def ingest(life: Life, schema: str, name: str, types: str, count: str, *labels: 
 
 @kind(5)
 def fetch_and_ingest(draw: Draw) -> Command:
-    relation = draw.pick(draw.life.schema().of_kind("rpvm"))
+    relation = _lasting(draw, "rpvm")
     return call("round_trip", relation, draw.one("df", "pl", "arrow"), *draw.some(relation.columns, 8))
 
 
@@ -139,7 +144,7 @@ class Divisions(list[Division]):
 
 @kind(4)
 def divide_query(draw: Draw) -> Command:
-    relation = draw.pick(draw.life.schema().of_kind("rpvm"))
+    relation = _lasting(draw, "rpvm")
     query = f"SELECT {_texts(draw.some(relation.columns, 4))} FROM {relation}{draw.where(relation.columns)}"
     return call("divide", query, draw.role() if draw.chance(0.4) else "NONE", draw.one(0, 2, 5))
 
@@ -195,7 +200,7 @@ def _read(life: Life, division: Division) -> str | None:
 
 @kind(4)
 def query_file(draw: Draw) -> Command:
-    relation = draw.pick(draw.life.schema().of_kind("rp"))
+    relation = _lasting(draw, "rp")
     columns = draw.some((column for column in relation.columns if column.sort in _SORTS_OF_FILES), 5)
     key, items = draw.pick(columns), listed(f"f.{column}" for column in draw.some(columns))
     # A file does not keep the collation of a column.
