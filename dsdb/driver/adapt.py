@@ -12,6 +12,7 @@
     None       UNKNOWN                                      tables (`dsdb.driver.tables`) are sent after the statement
 
 Subclasses are converted as their base class, and NumPy's scalars as the Python value that they hold.  pandas' NA and NaT are NULL.
+A column of pandas or Polars is converted as a list.
 """
 
 import datetime
@@ -67,9 +68,7 @@ class DumpedValue(NamedTuple):
 def dump_parameters(parameters: Sequence[Any]) -> tuple[bytes, list[Any]]:
     """Return the types and the wire values of parameters.  Raises DataError, ProgrammingError and TableParameterError."""
     if not isinstance(parameters, (list, tuple)):
-        raise ProgrammingError(
-            f"parameters are given as {type(parameters).__name__}", hint="Give a list or tuple, one value for each `?` or `$1`."
-        )
+        raise not_a_list(parameters)
     types = bytearray()
     values = []
     for value in parameters:
@@ -77,6 +76,12 @@ def dump_parameters(parameters: Sequence[Any]) -> tuple[bytes, list[Any]]:
         types.append(number)
         values.append(wire_value)
     return bytes(types), values
+
+
+def not_a_list(parameters: object) -> ProgrammingError:
+    """Return the error for parameters that are neither a list nor a dictionary."""
+    hint = "Give a list or tuple, one value for each `?` or `$1`."
+    return ProgrammingError(f"parameters are given as {type(parameters).__name__}", hint=hint)
 
 
 def dump_rows(rows: Sequence[Sequence[Any]]) -> list[tuple[bytes, list[Any], int]]:
@@ -130,9 +135,15 @@ def _dump_decimal(value: decimal.Decimal) -> tuple[int, Any]:
 def json_text(value: dict[Any, Any]) -> str:
     """Return a dictionary as JSON.  Raises DataError."""
     try:
-        return encoded(json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode, value)
+        return encoded(json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=_json_value).encode, value)
     except (TypeError, ValueError) as error:
         raise DataError(f"the dict has no JSON: {error}", hint="Give values of str, int, float, bool, None, list and dict.") from None
+
+
+def _json_value(value: object) -> object:
+    if (plain := plain_value(value)) is value:
+        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+    return plain
 
 
 def _dump_time(value: datetime.time) -> tuple[int, Any]:
@@ -252,11 +263,41 @@ def plain_value(value: Any) -> Any:
             # pandas' NaT is a datetime that does not equal itself.
             return None if value != value and base is datetime.datetime else to_base(value)
     if type(value).__module__ == "numpy":
+        if getattr(getattr(value, "dtype", None), "kind", None) in ("m", "M"):
+            return _plain_times(value)
         if getattr(value, "ndim", 0) >= 1 and hasattr(value, "tolist"):
             return value.tolist()
         if hasattr(value, "item") and type(plain := value.item()) in _DUMPERS:
             return plain
+    if is_column(value):
+        return column_values(value)
     return None if value is getattr(sys.modules.get("pandas"), "NA", None) else value
+
+
+def _plain_times(value: Any) -> Any:
+    """Convert NumPy's times and durations.  NumPy itself returns integers for those that Python's types cannot hold."""
+    if value.ndim:
+        return [_plain_times(item) for item in value]
+    is_too_fine = value.dtype.name.endswith(("ns]", "ps]", "fs]", "as]"))
+    plain = (value.astype(f"{value.dtype.kind}8[us]") if is_too_fine else value).item()
+    if isinstance(plain, int):
+        raise DataError(f"{value!r} does not fit Python's datetime or timedelta", sqlstate="22008", hint="Give it as a text.")
+    return plain
+
+
+def is_column(value: object) -> bool:
+    """Return whether a value is a Series of pandas or Polars, or an index or array of pandas."""
+    pandas, polars = sys.modules.get("pandas"), sys.modules.get("polars")
+    if pandas is not None and isinstance(value, (pandas.Series, pandas.Index, pandas.api.extensions.ExtensionArray)):
+        return not isinstance(value, pandas.MultiIndex)
+    return polars is not None and isinstance(value, polars.Series)
+
+
+def column_values(column: Any) -> list[Any]:
+    """Return the values of a column of pandas, Polars or pyarrow, with None for the missing ones."""
+    if hasattr(column, "isna"):
+        return [None if is_missing else value for value, is_missing in zip(column.tolist(), column.isna())]
+    return list(column.to_pylist() if hasattr(column, "to_pylist") else column.to_list())
 
 
 def _dump_other(value: Any) -> tuple[int, Any]:
@@ -269,5 +310,5 @@ def _dump_other(value: Any) -> tuple[int, Any]:
         )
     raise ProgrammingError(
         f"a value of type {type(value).__module__}.{type(value).__qualname__} cannot be a parameter",
-        hint="Give None, bool, int, float, Decimal, str, bytes, date, time, datetime, timedelta, UUID, dict, or a table for FROM.",
+        hint="Give None, bool, int, float, Decimal, str, bytes, date, time, datetime, timedelta, UUID, list, dict, or a table for FROM.",
     )

@@ -24,6 +24,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Sequence
+from enum import Enum
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -92,6 +93,8 @@ class Connection(ConnectionExtensions, Notifications):
         self._lost_state: list[str] | None = None
         self._has_failed_over = False
         self._autocommit = target.autocommit
+        self._read_only: bool | None = None
+        self._isolation_level: str | Enum | None = None
         # Number of open `with transaction()` blocks, and whether the outermost one began the transaction.
         self._blocks = 0
         self._is_block_transaction = False
@@ -149,6 +152,26 @@ class Connection(ConnectionExtensions, Notifications):
         if self.in_transaction or self._blocks:
             raise error_of("25001", "autocommit cannot be changed in a transaction", hint="Commit or roll back first.")
         self._autocommit = bool(value)
+
+    @property
+    def read_only(self) -> bool | None:
+        """Whether later transactions refuse writes; None for the session's default.  Set it only outside of a transaction."""
+        return self._read_only
+
+    @read_only.setter
+    def read_only(self, value: bool | None) -> None:
+        self._set_default("read_only", None if value is None else str(bool(value)))
+        self._read_only = value
+
+    @property
+    def isolation_level(self) -> str | Enum | None:
+        """The same for their isolation level: its name in SQL, or a member of psycopg's IsolationLevel."""
+        return self._isolation_level
+
+    @isolation_level.setter
+    def isolation_level(self, value: str | Enum | None) -> None:
+        self._set_default("isolation", value.name.replace("_", " ") if isinstance(value, Enum) else value)
+        self._isolation_level = value
 
     @property
     def transaction_status(self) -> TransactionStatus:
@@ -686,6 +709,18 @@ class Connection(ConnectionExtensions, Notifications):
         self.was_refused |= is_overload(error)
         self._failure = self._failure if error.sqlstate == "25P02" else copy.copy(error)
         return error
+
+    def _set_default(self, name: str, value: str | None) -> None:
+        """Set a default of transactions without beginning one, whose rollback would undo it."""
+        literal = "DEFAULT" if value is None else "'" + str(value).lower().replace("'", "''") + "'"
+        with self._lock:
+            if self.in_transaction or self._blocks:
+                raise error_of("25001", f"{name} cannot be changed in a transaction", hint="Commit or roll back first.")
+            before, self._autocommit = self._autocommit, True
+            try:
+                self.run_statement(f"SET default_transaction_{name} = {literal}", ())
+            finally:
+                self._autocommit = before
 
     def _refuse_in_block(self, what: str) -> None:
         if self._blocks:

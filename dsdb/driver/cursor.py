@@ -161,7 +161,7 @@ class Cursor:
         return self
 
     def executemany(self, sql: str, parameters: Iterable[Parameters]) -> "Cursor":
-        """Run a statement once for each list or dictionary of parameters.  This is much faster than calling `execute` for each.
+        """Run a statement once for each list or dictionary of parameters, or each row of a frame.  This is much faster than a loop.
 
         Any error after the first rows were sent fails the open transaction, so that a part of the rows cannot be committed.
         """

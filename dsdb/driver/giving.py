@@ -10,7 +10,7 @@ Invariants:
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.adapt import TableParameterError, dump_parameters
+from dsdb.driver.adapt import TableParameterError, dump_parameters, is_column
 from dsdb.driver.tables import TableSource, is_table
 from dsdb.driver.wire import Wire
 from dsdb.errors import error_of
@@ -91,9 +91,9 @@ def dump_given(parameters: Sequence[Any]) -> tuple[bytes, list[Any], list[Given]
         tables = [
             Given(TableSource(value, what=f"parameter ${number}"), number=number)
             for number, value in enumerate(parameters, start=1)
-            if is_table(value)
+            if is_table(value) and not is_column(value)
         ]
-        return *dump_parameters([None if is_table(value) else value for value in parameters]), tables
+        return *dump_parameters([None if is_table(value) and not is_column(value) else value for value in parameters]), tables
 
 
 def give(wire: Wire, stream: int, tables: Sequence[Given]) -> ServerMessage | None:

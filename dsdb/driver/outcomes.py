@@ -48,6 +48,8 @@ def error_of_message(message: ErrorMessage, sql: str = "", *, has_parameters: bo
     if has_parameters and message.sqlstate in ("42601", "42P02", "42883") and (found := _FOREIGN_PARAMETER.search(masked(sql))):
         hint = f"Write ? for a parameter, or $1, $2, …, instead of {found[0]}."
         hint += '  Or connect with paramstyle="pyformat".' if found[0] == "%s" else "  Or give the values as a dictionary."
+    elif has_parameters and _has_list_after_in(message, sql):
+        hint = "For a list, write = ANY(…) instead of IN, and <> ALL(…) instead of NOT IN."
     error = error_of(message.sqlstate, message.message, detail=message.detail, hint=hint, position=message.position)
     error.schema_name, error.table_name = message.schema, message.table
     error.column_name, error.constraint_name = message.column, message.constraint
@@ -56,6 +58,13 @@ def error_of_message(message: ErrorMessage, sql: str = "", *, has_parameters: bo
         error.line = line
         error.add_note(line)
     return error
+
+
+def _has_list_after_in(message: ErrorMessage, sql: str) -> bool:
+    """Return whether an error comes from `IN ?`, or from `IN (?)` with a list."""
+    if message.sqlstate == "42883" and message.message.endswith("[]"):
+        return re.search(r"(?i)\bIN\s*\(\s*(\?|\$\d+)\s*\)", masked(sql)) is not None
+    return message.sqlstate == "42601" and re.search(r"(?i)\bIN\s*(\?|\$\d)", masked(sql)) is not None
 
 
 def _refused_for_memory(error: WireClosedError) -> DatabaseError | None:

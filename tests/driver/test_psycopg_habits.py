@@ -162,3 +162,39 @@ def test_an_error_quotes_no_part_of_a_password_that_is_not_encoded(rest):
     with pytest.raises(dsdb.InterfaceError, match="%2F") as caught:
         parse_target(f"postgresql://{rest}")
     assert "secret" not in "".join(traceback.format_exception(caught.value))
+
+
+@pytest.mark.parametrize("connect", [dsdb.connect, psycopg.connect])
+def test_attributes_set_the_modes_of_transactions(url, ours, connect):
+    modes = "SELECT current_setting('transaction_read_only'), current_setting('transaction_isolation')"
+    with connect(url, options="-c isolation_mode=postgres") as connection:
+        connection.read_only, connection.isolation_level = True, psycopg.IsolationLevel.REPEATABLE_READ
+        connection.rollback()
+        assert connection.execute(modes).fetchone() == ("on", "repeatable read")
+        with pytest.raises(connection.Error, match="read_only"):
+            connection.read_only = False
+        with pytest.raises(connection.Error, match="read-only"):
+            connection.execute("DELETE FROM t")
+        connection.rollback()
+        connection.read_only = connection.isolation_level = None
+        assert connection.execute(modes).fetchone() == ("off", "read committed")
+
+
+def test_async_connections_set_the_modes_by_methods(url, ours):
+    async def check():
+        async with await dsdb.connect_async(url, autocommit=True, isolation_mode="postgres") as connection:
+            with pytest.raises(AttributeError):
+                connection.read_only = True
+            await connection.set_read_only(True)
+            await connection.set_isolation_level("SERIALIZABLE")
+            assert await (await connection.execute("SHOW transaction_isolation")).fetchone() == ("serializable",)
+            with pytest.raises(errors.ReadOnlySqlTransaction):
+                await connection.execute("DELETE FROM t")
+
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize("test", ["IN %s", "not in (%s)"])
+def test_a_list_after_in_gets_a_hint(ours, test):
+    with pytest.raises(dsdb.ProgrammingError, match="= ANY"):
+        ours.execute(f"SELECT 1 {test}", [(1, 2)])

@@ -11,6 +11,7 @@ Invariants:
 import contextlib
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
+from enum import Enum
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -91,6 +92,24 @@ class AsyncConnection:
     async def set_autocommit(self, value: bool) -> None:
         """Set `autocommit`, after the calls of other tasks."""
         await self.call(setattr, self, "autocommit", value)
+
+    @property
+    def read_only(self) -> bool | None:
+        """The value of `set_read_only`."""
+        return self._blocking.read_only
+
+    async def set_read_only(self, value: bool | None) -> None:
+        """Set whether later transactions refuse writes."""
+        await self.call(setattr, self._blocking, "read_only", value)
+
+    @property
+    def isolation_level(self) -> str | Enum | None:
+        """The value of `set_isolation_level`."""
+        return self._blocking.isolation_level
+
+    async def set_isolation_level(self, value: str | Enum | None) -> None:
+        """Set the isolation level of later transactions."""
+        await self.call(setattr, self._blocking, "isolation_level", value)
 
     def cursor(self, *, row_factory: RowFactory | None = None) -> AsyncCursor:
         """Return a new cursor."""

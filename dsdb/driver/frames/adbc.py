@@ -74,6 +74,22 @@ class AdbcConnection:
                 error.hint = "Give connection.frames to to_sql, which then does not commit."
             raise
 
+    def __enter__(self) -> "AdbcConnection":
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        """Close the session without a commit, as ADBC does."""
+        self.close()
+
+    def adbc_get_table_schema(self, table_name: str, *, db_schema_filter: str | None = None) -> "pa.Schema":
+        """Return the Arrow schema of a table or view.  Raises ProgrammingError if it does not exist."""
+        from dsdb.driver.ingest import quoted
+
+        name = ".".join(quoted(part) for part in (db_schema_filter, table_name) if part is not None)
+        with self.cursor() as cursor:
+            cursor.execute(f"SELECT * FROM {name} LIMIT 0")
+            return cursor.fetch_arrow_table().schema
+
     def adbc_get_info(self) -> dict[str, str]:
         """Return the names of the database and of its driver, and the node's version."""
         return {"vendor_name": "dsdb", "vendor_version": self._connection.server_version, "driver_name": "dsdb"}
@@ -116,6 +132,9 @@ class FramesConnection(AdbcConnection):
 
     def commit(self) -> None:
         """Leave the transaction to its owner.  pandas calls this after each `to_sql`."""
+
+    def __exit__(self, *error: object) -> None:
+        """Leave the session to its owner too: closing it would drop the rows that `commit` has left uncommitted."""
 
 
 class _FramesCursor:

@@ -14,11 +14,12 @@ import copy
 import functools
 import itertools
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
 from typing import Any, TypeAlias
 
+from dsdb.driver.adapt import column_values, is_column, not_a_list
 from dsdb.driver.parameters.bad_rows import of_row
 from dsdb.errors import ProgrammingError
 from dsdb.sql.text.plurals import counted
@@ -28,6 +29,9 @@ _PLACEHOLDER = re.compile(r"(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\
 _PERCENT = re.compile(r"%%|%(?:\((?P<name>[^()]+)\))?[sbt](?!\w)")
 _CONSTANT_TYPES = frozenset({int, float, str, bytes, bool, type(None), Decimal, date, datetime})
 """The most frequent types of values that cannot change."""
+_FRAMES = frozenset({("pandas", "DataFrame"), ("polars", "DataFrame"), ("pyarrow", "Table"), ("pyarrow", "RecordBatch")})
+_FRAME_ROWS = 4_096
+"""Rows of a frame that become Python values at a time."""
 
 Parameters: TypeAlias = Sequence[Any] | Mapping[str, Any]
 
@@ -47,16 +51,18 @@ def with_numbers(sql: str, parameters: Parameters | None, paramstyle: str = "qma
         return sql, ()
     if paramstyle != "qmark":
         text, names = _pyformat(sql, parameters)
-        return text, (_in_order(names, parameters) if names else ()) if isinstance(parameters, Mapping) else parameters
-    if type(parameters) is list or type(parameters) is tuple or not isinstance(parameters, Mapping):
+        return text, (_in_order(names, parameters) if names else ()) if isinstance(parameters, Mapping) else _as_list(parameters)
+    if type(parameters) is list or type(parameters) is tuple:
         return sql, parameters
+    if not isinstance(parameters, Mapping):
+        return sql, _as_list(parameters)
     text, names = _numbered(sql)
     return text, _in_order(names, parameters)
 
 
 def with_numbered_rows(sql: str, rows: Iterable[Parameters], paramstyle: str = "qmark") -> tuple[str, Iterable[Sequence[Any]]]:
-    """Do the same for a statement and many rows, all of which are lists or all dictionaries."""
-    iterator = iter(rows) if isinstance(rows, (list, tuple)) else map(_copied, rows)
+    """Do the same for a statement and many rows, all of which are lists or all dictionaries, or for the rows of a frame."""
+    iterator = iter(rows) if isinstance(rows, (list, tuple)) else _rows_of(sql, rows, paramstyle)
     first = next(iterator, None)
     if first is None:
         return sql, ()
@@ -65,6 +71,42 @@ def with_numbered_rows(sql: str, rows: Iterable[Parameters], paramstyle: str = "
         return with_numbers(sql, first, paramstyle)[0], map(_listed, all_rows, itertools.count(1))
     text, names = _numbered(sql) if paramstyle == "qmark" else _pyformat(sql, first)
     return text, (_row_in_order(names, row, number) for number, row in enumerate(all_rows, 1))
+
+
+def _is_frame(value: object) -> bool:
+    return any((kind.__module__.partition(".")[0], kind.__name__) in _FRAMES for kind in type(value).__mro__)
+
+
+def _rows_of(sql: str, rows: Any, paramstyle: str) -> Iterator[Parameters]:
+    """Return the rows of an iterable or a frame.  Iterating over a frame would give its columns or their names."""
+    if not _is_frame(rows):
+        return map(_copied, rows)
+    if not (_numbered(sql) if paramstyle == "qmark" else _numbered_percents(sql))[1]:
+        return _frame_rows(rows)
+    names = list(rows.columns if hasattr(rows, "iloc") or not hasattr(rows, "column_names") else rows.column_names)
+    if len(set(names)) < len(names):
+        raise ProgrammingError("the frame has several columns of the same name", sqlstate="42702", hint="Rename them.")
+    return (dict(zip(names, row)) for row in _frame_rows(rows))
+
+
+def _frame_rows(frame: Any) -> Iterator[tuple[Any, ...]]:
+    for start in range(0, len(frame), _FRAME_ROWS):
+        if hasattr(frame, "iloc"):
+            columns = [column for _, column in frame.iloc[start : start + _FRAME_ROWS].items()]
+        else:
+            columns = list(frame.slice(start, _FRAME_ROWS))
+        yield from zip(*map(column_values, columns))
+
+
+def _as_list(row: Any) -> Any:
+    """Return a row of NumPy, pandas or Polars as a list.  Other rows stay as they are."""
+    if isinstance(row, (list, tuple)):
+        return row
+    if _is_frame(row):
+        raise not_a_list(row)
+    if type(row).__module__ == "numpy" and (row.ndim or row.dtype.names):
+        return list(row)
+    return column_values(row) if is_column(row) else row
 
 
 def _copied(row: Any) -> Any:
@@ -146,6 +188,9 @@ def _row_in_order(names: Sequence[str], values: Parameters, number: int) -> list
 
 def _listed(values: Parameters, number: int) -> Sequence[Any]:
     # Asking for the type first saves half a second for a million rows.
-    if type(values) is not tuple and type(values) is not list and isinstance(values, Mapping):
+    if type(values) is tuple or type(values) is list:
+        return values
+    if isinstance(values, Mapping):
         raise of_row(ProgrammingError("some rows of parameters are dictionaries, and others are not"), number)
-    return values
+    row: Sequence[Any] = _as_list(values)
+    return row
