@@ -73,3 +73,14 @@ def test_adbc_connections_in_with_statements(connection):
     with other.adbc as adbc:
         assert adbc.adbc_get_table_schema("t", db_schema_filter="public").field("a").type == pa.int32()
     assert other.closed
+
+
+@pytest.mark.parametrize("form", ["adbc", "frames"])
+@pytest.mark.parametrize("if_exists", ["replace", "delete_rows"])
+def test_a_failed_to_sql_keeps_the_old_rows(connection, form, if_exists):
+    options = {"con": getattr(connection, form), "index": False, "if_exists": if_exists}
+    assert pd.DataFrame({"a": [form]}).to_sql("kept", **options) == 1
+    with pytest.raises(dsdb.DataError):
+        pd.DataFrame({"a": ["\0"]}).to_sql("kept", **options)
+    assert not connection.in_transaction
+    assert connection.execute("TABLE kept").fetchall() == [(form,)]

@@ -6,6 +6,7 @@ frame.to_sql("t", connection.adbc)                Cursor.adbc_ingest
 `connection.frames` does the same with `natural_types`, and within the user's transaction.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -34,6 +35,13 @@ class PlainConnection(Protocol):
     def server_version(self) -> str:
         """Version of the node."""
 
+    @property
+    def commits_each_statement(self) -> bool:
+        """Whether the next statement commits on its own."""
+
+    def run(self, work: Callable[[Any], Any]) -> Any:
+        """Call a function in a transaction, and again after a conflict."""
+
     def cursor(self) -> Any:
         """Return a new cursor."""
 
@@ -58,6 +66,7 @@ class AdbcConnection:
         library("adbc_driver_manager.dbapi", "adbc").Connection.register(AdbcConnection)
         extend_read_sql(AdbcConnection)
         self._connection = connection
+        self._defers_commit = False  # while `atomically` owns the transaction
         self.rollback = connection.rollback
         self.close = connection.close
 
@@ -67,12 +76,24 @@ class AdbcConnection:
 
     def commit(self) -> None:
         """Commit the open transaction, as `to_sql` does at its end."""
+        if self._defers_commit:
+            return
         try:
             self._connection.commit()
         except DatabaseError as error:
             if error.sqlstate == "25001":
                 error.hint = "Give connection.frames to to_sql, which then does not commit."
             raise
+
+    def atomically(self, write: Callable[[], Any]) -> Any:
+        """Call a function in one transaction, even with autocommit."""
+        if not self._connection.commits_each_statement:
+            return write()
+        self._defers_commit = True
+        try:
+            return self._connection.run(lambda _: write())
+        finally:
+            self._defers_commit = False
 
     def __enter__(self) -> "AdbcConnection":
         return self

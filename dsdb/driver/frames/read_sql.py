@@ -1,9 +1,10 @@
 """Lets `pandas.read_sql` take `params` and `chunksize` on dsdb's ADBC connections.
 
 pandas refuses both before it calls the driver.  So this wraps its method, runs the query, and hands it the result to convert.
+It also wraps `to_sql`, which removes the old rows in one statement and sends the new ones in another.
 
 Invariants:
-- Calls on other connections, and calls without these options, reach pandas unchanged.
+- Calls on other connections, and reads without these options, reach pandas unchanged.
 """
 
 import functools
@@ -48,8 +49,19 @@ def extend_read_sql(connection_class: type) -> None:
         return map(frame_of, _chunks(cursor.fetch_record_batch(), chunk_rows))
 
     ADBCDatabase.read_query = read_query
+    ADBCDatabase.to_sql = _replacing_atomically(ADBCDatabase.to_sql, connection_class)
     for name, hint in _HINTS.items():
         setattr(ADBCDatabase, name, _with_hint(getattr(ADBCDatabase, name), hint, connection_class))
+
+
+def _replacing_atomically(method: Callable[..., Any], connection_class: type) -> Callable[..., Any]:
+    @functools.wraps(method)
+    def to_sql(database: Any, *arguments: Any, **options: Any) -> Any:
+        write = functools.partial(method, database, *arguments, **options)
+        replaces = isinstance(database.con, connection_class) and options.get("if_exists") in ("replace", "delete_rows")
+        return database.con.atomically(write) if replaces else write()
+
+    return to_sql
 
 
 def _with_hint(method: Callable[..., Any], hint: str, connection_class: type) -> Callable[..., Any]:
