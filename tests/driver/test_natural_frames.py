@@ -20,7 +20,7 @@ from dsdb.driver.tables import TableSource
 from dsdb.protocol.messages import Column
 from dsdb.session.native.answer import ArrowMessages
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
-from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, INTERVAL, UUID
+from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, DATE, INTERVAL, UUID
 
 KEY = uuid.UUID("01234567-89ab-cdef-0123-456789abcdef")
 MANY = "SELECT n::numeric / 2 AS x FROM generate_series(1, 300) n"
@@ -125,6 +125,8 @@ def test_each_slice_of_a_batch_gets_the_schema_of_its_columns() -> None:
     for place, wanted in enumerate([dict.fromkeys(types), {"n": 0.5, "i": dt.timedelta(1, 0, 2), "u": str(KEY)}]):
         converted = natural_batch(columns, batch.slice(place, 1))
         assert (converted.schema, converted.to_pylist()) == (natural_schema(columns), [wanted])
+    days = pa.record_batch({"d": pa.array([0, 1], pa.date32())}).slice(1)
+    assert natural_batch([Column("d", DATE)], days, for_pandas=True).to_pylist() == [{"d": pd.Timestamp("1970-01-02")}]
 
 
 def test_other_libraries_read_a_cursor(connection: Connection) -> None:
@@ -173,9 +175,21 @@ def test_kept_types_and_an_index_pass_through_queries(connection: Connection) ->
 
 
 def test_a_value_beyond_a_kept_type_widens_it(connection: Connection) -> None:
-    connection.cursor().adbc_ingest("seconds", pa.table({"at": pa.array([0], pa.timestamp("s"))}), keep_types=True)
-    connection.execute("UPDATE seconds SET at = at + INTERVAL '0.5 seconds'")
-    assert connection.execute("TABLE seconds").df()["at"].tolist() == [pd.Timestamp(500, unit="ms")]
+    table = pa.table({"at": pa.array([0], pa.timestamp("s")), "half": pa.array([1.0]).cast("float16"), "lists": [[[1]]]})
+    connection.cursor().adbc_ingest("seconds", table, keep_types=True)
+    connection.execute("UPDATE seconds SET at = at + INTERVAL '0.5 seconds', half = 2049, lists = '[[1.5]]'")
+    assert connection.execute("TABLE seconds").df().iloc[0].tolist() == [pd.Timestamp(500, unit="ms"), 2049, "[[1.5]]"]
+
+
+def test_a_table_does_not_need_the_kept_types_of_another_user(connection: Connection) -> None:
+    frame = pd.DataFrame({"c": pd.Categorical(["shared"])})
+    with connection.clone() as other:
+        other.execute("CREATE ROLE guest; GRANT CREATE ON SCHEMA public TO guest; SET ROLE guest")
+        other.cursor().adbc_ingest("theirs", frame, keep_types=True)
+        other.commit()
+    connection.cursor().adbc_ingest("mine", frame, keep_types=True)
+    connection.execute("DROP OWNED BY guest CASCADE")
+    assert connection.execute("TABLE mine").df().equals(frame)
 
 
 def test_many_concatenated_frames_are_sent_as_one_batch() -> None:
