@@ -119,6 +119,14 @@ def test_dask_reads_rows_without_a_fixed_order_once(connection: Connection, rece
         (lambda t: (some := t[t.id > 1])[some.id < 4].id.sum(), (2, 1)),
         (lambda t: t[["id", "f"]].head(2).id.sum(), (2, 2)),
         (lambda t: t.id.describe().sum(), (4, 1)),
+        (lambda t: (u := t.assign(k=t.id * 2))[u.id > 2].k.sum(), (2, 1)),
+        (lambda t: (u := t.assign(id=t.id * 2))[u.id > 2].id.sum(), (4, 1)),
+        (lambda t: (u := t.assign(k=t.id.cumsum()))[u.id > 2].k.sum(), (4, 1)),
+        (lambda t: (u := t.rename(columns={"id": "f", "f": "id"}))[u.f > 3].f.sum(), (1, 1)),
+        (lambda t: t[t.id > 3].id.sum() + t[t.id < 2].id.sum(), (2, 1)),
+        (lambda t: (t[t.id > 3].id + t.id).sum(), (4, 1)),
+        (lambda t: len(t[t.id > 2]), (2, 1)),
+        (lambda t: t[t.id > 3].id.sum() + t[t.id % 2 == 1].id.sum(), (4, 1)),
         (len, (4, 1)),
     ],
 )
@@ -126,6 +134,12 @@ def test_dask_receives_what_a_step_needs(connection: Connection, received: list[
     found = step(connection.scan_dask("TABLE t"))
     assert (found.compute() if hasattr(found, "compute") else found) == pytest.approx(step(connection.execute("TABLE t").df()))
     assert [batch.shape for batch in received] == [shape]
+
+
+def test_dask_keeps_the_rows_that_others_are_aligned_with(connection: Connection) -> None:
+    lazy = connection.scan_dask("SELECT id FROM t")
+    assert lazy.assign(some=lazy[lazy.id > 2].id).compute().some.fillna(0).tolist() == [0, 0, 3, 4]
+    assert (lazy.id + lazy[lazy.id > 2].id).persist().compute().fillna(0).tolist() == [0, 0, 6, 8]
 
 
 def test_dask_aligns_separate_computations_by_a_key(connection: Connection) -> None:

@@ -3,7 +3,8 @@
 Dask's public `dask.dataframe.from_map()` pushes down no filters, so this is an expression of its optimiser, as `read_parquet` is.
 
 Invariants:
-- A filter is pushed down only if nothing else uses the unfiltered rows, and it tests each row by itself, unlike `x > x.mean()`.
+- Filters are pushed down only if each use of the rows leads to one, by steps that treat each row by itself, unlike `x > x.mean()`.
+- All uses get the condition in the same pass of the optimiser, because it changes the positions of the rows.
 - Dask may read columns separately and align them by position.  So columns are pushed down only if the rows come in the order of a key.
 """
 
@@ -18,6 +19,7 @@ from typing import Any, ClassVar
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+from dask._expr import collect_dependents
 from dask._task_spec import Task
 from dask.array.dispatch import percentile_lookup
 from dask.dataframe.backends import percentile
@@ -39,7 +41,13 @@ from dsdb.sql.parse.session.result_partitions import parse_token
 JOINED_BYTES = 64 << 20
 """Batches are joined up to this size, because each conversion has a fixed cost."""
 _OPERATORS = {nodes.EQ: "=", nodes.NE: "<>", nodes.LT: "<", nodes.LE: "<=", nodes.GT: ">", nodes.GE: ">="}
-_BY_ROW = (nodes.Binop, nodes.Projection, nodes.Invert, nodes.IsNa, nodes.NotNull, nodes.Between, FunctionMap, PropertyMap)
+_FILTERS = (nodes.Filter, Loc)
+_SELECTING = (nodes.Projection, nodes.Drop, nodes.DropnaFrame)
+_BY_ROW = (
+    *_SELECTING,
+    *(nodes.Assign, nodes.RenameFrame, nodes.Fillna, FunctionMap, PropertyMap),
+    *(nodes.Binop, nodes.Invert, nodes.IsNa, nodes.NotNull, nodes.Between, nodes.Isin),
+)
 
 
 class _Source:
@@ -52,10 +60,10 @@ class _Source:
         empty = _frame([], partitions[0].columns)
         unknown = [name for name, each in self.columns.items() if each.type.labels is None and empty[name].dtype == "category"]
         self.empty = clear_known_categories(empty, cols=unknown) if unknown else empty
-        self._name = uuid.uuid4().hex
+        self.name = uuid.uuid4().hex
 
     def __dask_tokenize__(self) -> str:
-        return self._name
+        return self.name
 
 
 class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
@@ -83,33 +91,56 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
         clauses += "" if self.limit is None else f" LIMIT {self.limit}"
         return Task(name, _read, source.reader, source.partitions[index], self.operand("columns"), clauses, _data_producer=True)
 
+    def simplify_once(self, dependents: Any, simplified: Any) -> Any:
+        """Take the condition of the filters above.  Dask's own hooks see only a direct parent."""
+        condition = self._new_condition(dependents)
+        return self if condition is None else self.substitute_parameters({"conditions": (*self.conditions, condition)})
+
     def _simplify_up(self, parent: Any, dependents: Any) -> Any:
+        if self._new_condition(dependents) is not None:
+            return None
         if type(parent) is Loc and isinstance(parent.iindexer, nodes.Expr) and parent.cindexer is None:
-            return nodes.Filter(parent.frame, parent.iindexer)
+            return nodes.Filter(parent.frame, parent.iindexer)  # Dask pushes no columns through `loc`
         if type(parent) is nodes.Head and self._absorb_projections and self.limit is None and parent.n >= 0:
             return parent.substitute(self, self.substitute_parameters({"limit": int(parent.n)}))
         if isinstance(parent, nodes.Index | Len) and self._absorb_projections:
             needed = [] if isinstance(parent, Len) else nodes.determine_column_projection(self, parent, dependents)
             names = [name for name in self.columns if name in ([needed] if isinstance(needed, str) else needed)]
             return None if names == self.columns else parent.substitute(self, self.substitute_parameters({"columns": names}))
-        if (condition := self._new_condition(parent, dependents)) is not None:
-            return parent.substitute(self, self.substitute_parameters({"conditions": (*self.conditions, condition)}))
         return super()._simplify_up(parent, dependents)
 
-    def _filter_passthrough_available(self, parent: Any, dependents: Any) -> bool:
-        """Keep Dask from moving a projection between this and a filter that it has yet to take."""
-        return self._new_condition(parent, dependents) is not None
-
-    def _new_condition(self, parent: Any, dependents: Any) -> str | None:
-        if type(parent) is not nodes.Filter or parent.frame._name != self._name or not self._is_by_row(parent.predicate):
+    def _new_condition(self, dependents: Any) -> str | None:
+        """Return a condition for the whole expression as it was when this pass began.  That is the first of all dependents."""
+        if not dependents:
             return None
-        condition = self._condition(parent.predicate, False)
-        return condition if condition not in self.conditions and nodes.is_filter_pushdown_available(self, parent, dependents) else None
+        root = next(iter(dependents.values()))[0]()
+        # The expression keeps the answers, because each of its steps asks.
+        known: dict[str, str | None] = vars(root).setdefault("_dsdb_conditions", {})
+        if self._name not in known:
+            conditions = [self._condition(each.operands[1], False) for each in self._filters(root)]
+            condition = joined(sorted(set(conditions), key=str), is_and=False)
+            known[self._name] = None if condition in self.conditions else condition
+        return known[self._name]
 
-    def _is_by_row(self, node: Any) -> bool:
-        if isinstance(node, nodes.Isin):
-            return isinstance(node.operand("values"), nodes._DelayedExpr) and self._is_by_row(node.frame)
-        return bool(node._name == self._name) or (isinstance(node, _BY_ROW) and all(map(self._is_by_row, node.dependencies())))
+    def _filters(self, root: Any) -> list[Any]:
+        """Return the filters through which all rows pass, if there are such."""
+        # In this pass, Dask could turn some uses into another read, or another read into this one.
+        reads = {each._name for each in root.find_operations(ReadDsdb) if each.source.name == self.source.name}
+        if reads != {self._name} or self.limit is not None or list(root.find_operations(nodes.Partitions)):
+            return []
+        dependents, steps, filters, todo = collect_dependents(root), {self._name: self}, {}, [self]
+        while todo:
+            for parent in [each() for each in dependents[todo.pop()._name]]:
+                if type(parent) in _FILTERS:
+                    filters[parent._name] = parent
+                elif not _is_by_row(parent):
+                    return []
+                elif parent._name not in steps:
+                    steps[parent._name] = parent
+                    todo.append(parent)
+        inputs = [each for step in (steps | filters).values() for each in _inputs(step)]
+        is_closed = root._name not in steps and all(each._name in steps for each in inputs)
+        return list(filters.values()) if is_closed else []
 
     def _condition(self, node: Any, is_negated: bool) -> str | None:
         kind = type(node)
@@ -134,8 +165,14 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
         return column.missing(is_negated != (kind is nodes.NotNull))
 
     def _column(self, node: Any) -> FilteredColumn | None:
-        if type(node) is not nodes.Projection or node.frame._name != self._name or not isinstance(name := node.operand("columns"), str):
+        """Return the column of the read that an expression passes on unchanged."""
+        if type(node) is not nodes.Projection or not isinstance(name := node.operand("columns"), str):
             return None
+        while (node := node.operands[0])._name != self._name:
+            if type(node) is nodes.RenameFrame and node.columns.count(name) == 1:
+                name = node.frame.columns[node.columns.index(name)]
+            elif type(node) not in _SELECTING and (type(node) is not nodes.Assign or name in node.keys):
+                return None
         return FilteredColumn(self.source.columns[name], self.source.schema.field(name).type)
 
 
@@ -143,6 +180,20 @@ def dask_frame(reader: Reader, partitions: Sequence[Descriptor]) -> Any:
     """Make the frame.  Raises ProgrammingError."""
     source = _Source(reader, partitions)
     return new_collection(ReadDsdb(source, list(source.columns), (), None, None))
+
+
+def _is_by_row(step: Any) -> bool:
+    if isinstance(step, nodes.Projection):
+        return step.frame.ndim == 2 and isinstance(step.operand("columns"), str | list)
+    if isinstance(step, nodes.Isin):
+        return isinstance(step.operand("values"), nodes._DelayedExpr)
+    if isinstance(step, nodes.Fillna) and step.ndim == 1 and isinstance(step.value, dict):
+        return False  # its keys are positions
+    return isinstance(step, _BY_ROW) and not any(isinstance(each, pd.Series | pd.DataFrame | np.ndarray) for each in step.operands)
+
+
+def _inputs(step: Any) -> list[Any]:
+    return [step.frame] if isinstance(step, nodes.Isin) else list(step.dependencies())
 
 
 def _percentile(values: pd.Series, *arguments: Any, **options: Any) -> Any:
