@@ -49,6 +49,7 @@ def received(monkeypatch: pytest.MonkeyPatch) -> list[pa.RecordBatch]:
     ("test", "rows"),
     [
         (pl.col.f > 2, 2),
+        ((pl.lit(1) < pl.col.id) & (pl.lit(3) >= pl.col.id), 2),
         (pl.col.f < float("nan"), 4),
         (pl.col.r == 0.1, 1),
         (pl.col.n <= 0.1, 1),
