@@ -89,6 +89,8 @@ def with_files(sql: str, parameters: Sequence[Any] = (), progress: Callable[[str
         uses = [table for table in tables if table.name == name]
         try:
             source = _file_source(path, options, _columns_for(sql, uses), uses, parameters, progress)
+            if (checked := _checked(uses, source)) != uses:
+                uses, source = checked, _file_source(path, options, None, checked, parameters, progress)
         except OperationalError as error:
             if name in calls or error.sqlstate != "58P01":
                 raise
@@ -153,9 +155,14 @@ def push_down(sql: str, parameters: Sequence[Any], given: Sequence[Given]) -> No
         if names is not None and {name.lower() for name, _ in source.columns} <= set(names) and {"limit", "fetch"}.isdisjoint(names):
             continue
         tables = _tables_in(sql, parameters) if tables is None else tables
-        uses = [table for table in tables if table.name == f"${each.number}"]
+        uses = _checked([table for table in tables if table.name == f"${each.number}"], source)
         source.only(_columns_for(sql, uses))
         each.rows_max = _rows_for(uses)
+
+
+def _checked(uses: "Sequence[TableRead]", source: Source) -> "list[TableRead]":
+    """Return the reads of a table, corrected for names that are not among its columns."""
+    return [use.given_columns([name for name, _ in source.columns]) for use in uses]
 
 
 def _columns_for(sql: str, uses: "Sequence[TableRead]") -> list[str] | None:
@@ -196,7 +203,7 @@ def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[
     for name, value in wanted.items():
         if name not in hidden:
             source = TableSource(value, what=f"the variable {name}")
-            uses = [table for table in tables if table.name == name]
+            uses = _checked([table for table in tables if table.name == name], source)
             source.only(_columns_for(sql, uses))
             found.append(Given(source, name=name, rows_max=_rows_for(uses)))
     return found

@@ -5,14 +5,15 @@
 
 Invariants:
 - The node still applies all conditions.  The client leaves out a row only if a condition is certainly not true for it.
-- A condition is used only if Arrow compares as SQL does: integers, decimals, text, dates and times of day, but not floats, because of NaN.
+- A condition is used only if Arrow compares as SQL does: integers, decimals, dates and timestamps, but not floats, because of NaN.
+- The filter holds for every time zone and collation, which only the node knows.  So texts are compared only for equality.
 
 Not here: finding the conditions (`dsdb.sql.parse.table_reads`).
 """
 
 import re
 from collections.abc import Sequence
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
@@ -25,7 +26,9 @@ if TYPE_CHECKING:
     from dsdb.sql.parse.table_reads import Condition, Constant, TableRead
 
 _DAY = re.compile(r"\d{4}-\d\d-\d\d")
-_MOMENT = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d(:\d\d(\.\d{1,6})?)?)?")
+_MOMENT = re.compile(r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d(:\d\d(\.\d{1,6})?)?(Z|[+-]\d\d(:\d\d)?)?)?")
+_ZONE_OFFSET_MAX = timedelta(days=8)
+"""A session's time zone may be a week from UTC, and more in summer."""
 _KINDS: dict[type, str] = {int: "number", Decimal: "number", str: "text", date: "DATE"}
 _DIGITS_MAX = 18
 """Most digits of a compared number.  Conditions with more are left to the node."""
@@ -47,8 +50,9 @@ def _with_value(constant: "Constant", parameters: Sequence[Any]) -> "Constant | 
         return constant
     value = parameters[int(constant.text) - 1] if int(constant.text) <= len(parameters) else None
     if type(value) is datetime:
-        plain = value if value.tzinfo is None else value.astimezone(UTC).replace(tzinfo=None)
-        return msgspec.structs.replace(constant, kind="TIMESTAMP" if value.tzinfo is None else "TIMESTAMPTZ", text=plain.isoformat(" "))
+        if value.tzinfo is None:
+            return msgspec.structs.replace(constant, kind="TIMESTAMP", text=str(value))
+        return msgspec.structs.replace(constant, kind="TIMESTAMPTZ", text=str(value.astimezone(UTC)))
     kind = _KINDS.get(type(value))
     return None if kind is None else msgspec.structs.replace(constant, kind=kind, text=str(value))
 
@@ -56,51 +60,68 @@ def _with_value(constant: "Constant", parameters: Sequence[Any]) -> "Constant | 
 def filter_of(conditions: "Sequence[Condition]", schema: "pa.Schema") -> "pc.Expression | None":
     """Return an Arrow filter for the conditions that Arrow can check on a file's columns; None if there are none."""
     import pyarrow as pa
-    import pyarrow.compute as pc
 
     whole = None
     for condition in conditions:
         if len(schema.get_all_field_indices(condition.column)) != 1:
             continue
-        kind, field = schema.field(condition.column).type, pc.field(condition.column)
         try:
-            found = [_value(constant, kind) for constant in condition.constants]
+            one = _comparison(condition, schema.field(condition.column))
         except (pa.ArrowException, ValueError, ArithmeticError):
             continue
-        values = [value for value in found if value is not None]
-        if len(values) < len(found):
-            continue
-        match condition.operator:
-            case "EQ":
-                one = field.isin(pa.array([value.as_py() for value in values], kind))
-            case "GT":
-                one = field > values[0]
-            case "GTE":
-                one = field >= values[0]
-            case "LT":
-                one = field < values[0]
-            case _:
-                one = field <= values[0]
-        whole = one if whole is None else whole & one
+        if one is not None:
+            whole = one if whole is None else whole & one
     return whole
 
 
-def _value(constant: "Constant", kind: "pa.DataType") -> "pa.Scalar | None":
-    """Convert a constant to a column's type.  Returns None if SQL might compare them in another way."""
+def _comparison(condition: "Condition", column: "pa.Field") -> "pc.Expression | None":
+    """Return a filter that keeps at least the rows that meet a condition, or None."""
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    from dsdb.sql.rows.nested_values import JSON_TEXTS
+
+    kind, field = column.type, pc.field(column.name)
+    if (pa.types.is_string(kind) or pa.types.is_large_string(kind)) and (condition.operator != "EQ" or column.metadata == JSON_TEXTS):
+        return None
+    values = [_value(constant, kind) for constant in condition.constants]
+    if None in values:
+        return None
+    if pa.types.is_timestamp(kind) and kind.tz is not None and any(value.tzinfo is None for value in values):
+        moments = [value.replace(tzinfo=UTC) for value in values]
+        low, high = _scalar(min(moments) - _ZONE_OFFSET_MAX, kind), _scalar(max(moments) + _ZONE_OFFSET_MAX, kind)
+    elif condition.operator == "EQ":
+        return field.isin(pa.array([_scalar(value, kind) for value in values], kind))
+    else:
+        low = high = _scalar(values[0], kind)
+    filters = {"GT": field > low, "GTE": field >= low, "LT": field < high, "LTE": field <= high, "EQ": (field >= low) & (field <= high)}
+    return filters[condition.operator]
+
+
+def _scalar(value: Any, kind: "pa.DataType") -> "pa.Scalar":
+    """Convert a value to a column's type.  Raises an error if it does not fit exactly."""
+    import pyarrow as pa
+
+    return pa.scalar(value, pa.timestamp("us", kind.tz)).cast(kind) if pa.types.is_timestamp(kind) else pa.scalar(value, kind)
+
+
+def _value(constant: "Constant", kind: "pa.DataType") -> Any:
+    """Return a constant's value for a column of a type.  Returns None if SQL might compare them in another way."""
     import pyarrow as pa
 
     what, text = constant.kind, constant.text
     if what == "number" and len(text) <= _DIGITS_MAX and re.fullmatch(r"-?\d+(\.\d+)?", text):
         if pa.types.is_integer(kind) and "." not in text:
-            return pa.scalar(int(text), kind)
+            return int(text)
         if pa.types.is_decimal128(kind):
-            return pa.scalar(Decimal(text), kind)
+            return Decimal(text)
     if what == "text" and (pa.types.is_string(kind) or pa.types.is_large_string(kind)):
-        return pa.scalar(text, kind)
+        return text
     if what in ("text", "DATE") and pa.types.is_date32(kind) and _DAY.fullmatch(text):
-        return pa.scalar(date.fromisoformat(text), kind)
-    moments = ("text", "DATE", "TIMESTAMP") if pa.types.is_timestamp(kind) and kind.tz is None else ("text", "TIMESTAMPTZ")
-    if what in moments and pa.types.is_timestamp(kind) and _MOMENT.fullmatch(text):
-        moment = datetime.fromisoformat(text)
-        return pa.scalar(moment if kind.tz is None else moment.replace(tzinfo=UTC), pa.timestamp("us", kind.tz)).cast(kind)
+        return date.fromisoformat(text)
+    if pa.types.is_timestamp(kind) and (_DAY if what == "DATE" else _MOMENT).fullmatch(text):
+        if what in ("text", "TIMESTAMPTZ") and kind.tz is not None:
+            return datetime.fromisoformat(text)
+        if what in ("text", "DATE", "TIMESTAMP") and (moment := datetime.fromisoformat(text)).tzinfo is None:
+            return moment
     return None

@@ -104,7 +104,7 @@ def _batches(
     for file in files:
         try:
             if options.format == "parquet":
-                reader, before = _parquet(file, columns, conditions, skipped)
+                reader, before = _parquet(file, columns, conditions, skipped, schema)
                 skipped -= before
             else:
                 reader = _reader(file)
@@ -160,10 +160,11 @@ def _wanted(schema: "pa.Schema", columns: Sequence[str] | None) -> list[str]:
 
 
 def _parquet(
-    file: Location, columns: Sequence[str] | None, conditions: "Sequence[Condition]", skipped: int
+    file: Location, columns: Sequence[str] | None, conditions: "Sequence[Condition]", skipped: int, cast_to: "pa.Schema | None"
 ) -> "tuple[pa.RecordBatchReader, int]":
     """Read the wanted columns of the row groups that may have matching rows, which the file's footer shows.
 
+    cast_to: the schema of the files before it.  Conditions apply to its types, so a column of another type is not filtered.
     skipped: number of rows to leave out at the beginning.  Returns a reader, and how many of these are in row groups that are not read.
     """
     import pyarrow as pa
@@ -175,6 +176,9 @@ def _parquet(
     parquet = pq.ParquetFile(source, coerce_int96_timestamp_unit="us", **buffering)
     whole = parquet.schema_arrow
     wanted = _wanted(whole, columns)
+    if conditions and cast_to is not None:
+        types, sent_types = (dict(zip(each.names, each.types)) for each in (whole, cast_to))
+        conditions = [each for each in conditions if types.get(each.column) == sent_types.get(each.column)]
     chosen = filter_of(conditions, pa.schema([whole.field(name) for name in wanted]) if columns is not None else whole)
     first = before = 0
     while first < parquet.num_row_groups and before + parquet.metadata.row_group(first).num_rows <= skipped:

@@ -20,8 +20,6 @@ _OF_ONE_ROW = (
     *(exp.Cast, exp.DataType, exp.DataTypeParam, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Neg, exp.DPipe),
 )
 """Nodes that give one value for each row.  Only the catalogue knows that of a call, which may be an aggregate or return a set."""
-_ROW_FUNCTIONS = ("to_json", "to_jsonb", "row_to_json", "concat", "count", "array_agg", "json_agg", "jsonb_agg")
-"""`t.count` means `count(t)` if there is no such column."""
 
 
 class Constant(msgspec.Struct, frozen=True):
@@ -45,6 +43,7 @@ class TableRead(msgspec.Struct, frozen=True):
     is_unqualified_source: the only statement of the text reads it by a name without a schema, which is not that of a WITH query.
     uses_unnamed_columns: as by `*`, by its whole row, or by position.  conditions: those that all of its rows in the result meet.
     rows_max: only so many of its first rows matter.  is_in_query: the statement stores nothing.
+    attributes: the names after its alias and a dot.  The other fields assume that these are columns; see `given_columns`.
     """
 
     name: str
@@ -53,6 +52,11 @@ class TableRead(msgspec.Struct, frozen=True):
     conditions: tuple[Condition, ...]
     rows_max: int | None
     is_in_query: bool
+    attributes: frozenset[str]
+
+    def given_columns(self, columns: Sequence[str]) -> "TableRead":
+        """Return this read of a table with known columns.  Without a column `f`, `t.f` calls `f(t)`, which may be an aggregate."""
+        return self if self.attributes.issubset(columns) else msgspec.structs.replace(self, uses_unnamed_columns=True, rows_max=None)
 
 
 def tables_in(sql: str, parameters: Sequence[object] = ()) -> list[TableRead]:
@@ -88,19 +92,22 @@ def _reads(tree: exp.Expr, parameters: Sequence[object], *, is_alone: bool, is_w
     """Yield the tables of a tree.  is_alone: the text has no other statement.  is_whole: the tree is all of its statement."""
     targets, with_names = {id(write.this) for write in writes_in(tree)}, {cte.alias for cte in find_all(tree, exp.CTE)}
     has_star = any(map(_takes_all_columns, walk(tree)))
-    values = {column.name.lower() for column in find_all(tree, exp.Column)}
+    references = {(column.table.lower(), column.name) for column in find_all(tree, exp.Column) if not column.is_star}
+    values = {name.lower() for _, name in references}
     is_query = is_whole and not targets and find(tree, exp.Into) is None
     for table in find_all(tree, exp.Table):
         is_plain = isinstance(table.this, exp.Identifier) and not table.db and table.name not in with_names
         # A join in parentheses may have an alias of its own.
         is_wrapped = isinstance(table.find_ancestor(exp.Select, exp.Subquery), exp.Subquery)
+        alias = table.alias_or_name.lower()
         yield TableRead(
             name=f"${table.this.name}" if isinstance(table.this, exp.Parameter) else table.name,
             is_unqualified_source=is_plain and is_alone and id(table) not in targets,
-            uses_unnamed_columns=has_star or is_wrapped or bool(table.alias_column_names) or table.alias_or_name.lower() in values,
+            uses_unnamed_columns=has_star or is_wrapped or bool(table.alias_column_names) or alias in values,
             conditions=tuple(_conditions(table)),
             rows_max=_rows_max(table, parameters),
             is_in_query=is_query,
+            attributes=frozenset(name for qualifier, name in references if qualifier and qualifier == alias),
         )
 
 
@@ -109,7 +116,7 @@ def _takes_all_columns(node: exp.Expr) -> bool:
         return not isinstance(node.parent, exp.Count | exp.Anonymous)
     if isinstance(node, exp.Anonymous):
         return node.name.lower() == "columns"
-    return isinstance(node, exp.Columns | exp.PositionalColumn | exp.Pivot | exp.Summarize | exp.Describe) or _may_be_call(node)
+    return isinstance(node, exp.Columns | exp.PositionalColumn | exp.Pivot | exp.Summarize | exp.Describe)
 
 
 def _rows_max(table: exp.Table, parameters: Sequence[object]) -> int | None:
@@ -124,11 +131,7 @@ def _rows_max(table: exp.Table, parameters: Sequence[object]) -> int | None:
     if limit is None or offset is None:
         return None
     nodes = [node for output in select.expressions for node in walk(output)]
-    return limit + offset if all(isinstance(node, _OF_ONE_ROW) and not _may_be_call(node) for node in nodes) else None
-
-
-def _may_be_call(node: exp.Expr) -> bool:
-    return isinstance(node, exp.Column) and bool(node.table) and node.name in _ROW_FUNCTIONS
+    return limit + offset if all(isinstance(node, _OF_ONE_ROW) for node in nodes) else None
 
 
 def _has_only(node: exp.Expr, *parts: str) -> bool:
@@ -197,5 +200,6 @@ def _constant(node: exp.Expr) -> Constant | None:
     if isinstance(node, exp.Neg) and isinstance(node.this, exp.Literal) and not node.this.is_string:
         return Constant("number", f"-{node.this.this}")
     if isinstance(node, exp.Cast) and isinstance(node.this, exp.Literal) and node.this.is_string:
-        return Constant(node.to.this.name, node.this.this)
+        # A precision may round the value.
+        return None if node.to.expressions else Constant(node.to.this.name, node.this.this)
     return Constant("parameter", node.name) if isinstance(node, exp.Parameter) else None

@@ -55,6 +55,9 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         ("SELECT n FROM @ WHERE n % 2 = 1 LIMIT 1", "n", None),
         ("SELECT to_json(f) FROM @ f", "ns", None),
         ("SELECT f.json_agg FROM @ f LIMIT 1", "ns", None),
+        ("SELECT f.own_aggregate FROM @ f LIMIT 1", "ns", None),
+        ("SELECT f.* FROM @ f LIMIT 1", "ns", 1),
+        ("SELECT f.n, t.count FROM @ f, t", "n", None),
         ("SELECT j FROM (@ JOIN t USING (n)) j", "ns", None),
         ("DELETE FROM t USING @ RETURNING *", "ns", None),
         ("FROM @ SELECT s LIMIT 2", "s", 2),
@@ -67,6 +70,13 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 def test_columns_and_limits_are_pushed_down(text: str, columns: str, rows: int | None) -> None:
     _, [given] = with_files(text.replace("@", "'p0.parquet'"), [7])
     assert ("".join(name for name, _ in given.source.columns), given.rows_max) == (columns, rows)
+
+
+def test_a_function_that_is_written_as_a_column_gets_the_whole_row(connection: Connection) -> None:
+    connection.execute("CREATE FUNCTION whole(anyelement) RETURNS text LANGUAGE sql AS 'SELECT $1::text'")
+    assert connection.execute("SELECT f.whole FROM 'Small.csv' f WHERE a = 1").fetchall() == [("(1,x)",)]
+    for source, parameters in (("'p0.parquet'", []), ("?", [ROWS]), ('"ROWS"', [])):
+        assert connection.execute(f"SELECT f.whole FROM {source} f WHERE n = 0", parameters).fetchall() == [(f"(0,{'0' * 1600})",)]
 
 
 def test_a_string_in_from_names_a_file_unless_a_table_has_that_name(connection: Connection) -> None:

@@ -62,16 +62,22 @@ def sent(text: str, parameters: tuple[Any, ...] = ()) -> int:
         ("u BETWEEN 10 AND 19", 10),
         ("m < 1.5", 6),
         ("m > -1", COUNT),
-        ("s >= 'w198'", 2),
+        ("s IN ('w198', 'w199')", 2),
         ("d = DATE '2024-01-03'", 1),
         ("d < '2024-01-03'", 2),
         ("t <= '2024-01-01 02:00'", 3),
         ("t < TIMESTAMP '2024-01-02 00:00:00'", 24),
-        ("z < '2024-01-01 02:00:00'", 2),
+        ("z < '2024-01-01 02:00:00+00'", 2),
+        ("z IN ('2024-01-01T02:00Z', '2024-01-01 08:30+05:30')", 2),
+        ("z < '2023-12-24 02:00:00'", 2),
+        ("z >= DATE '2024-01-17'", 8),
         ('"Odd name" > 197', 2),
         ("(n > 190) AND f > 0", 8),
         # Conditions that Arrow may evaluate differently are left to the node.
         ("f > 5", COUNT),
+        ("s >= 'w198'", COUNT),
+        ("t = '2024-01-02 05:00'::date", COUNT),
+        ("t = '2024-01-02 05:00:00.4'::timestamp(0)", COUNT),
         ("n > 5 OR s = 'w000'", COUNT),
         ("NOT n > 5", COUNT),
         ("n::text = '5'", COUNT),
@@ -88,6 +94,21 @@ def test_rows_excluded_by_a_condition_are_not_sent(connection: Connection, file:
     # Give the same rows as a parameter, which is always sent whole.
     whole = text.replace(f"read_parquet('{file}')", "$1")
     assert connection.execute(text).fetchall() == connection.execute(whole, (pq.read_table(file),)).fetchall()
+
+
+@pytest.mark.parametrize("zone", ["Asia/Tokyo", "America/Lima", "UTC+167"])
+def test_filters_hold_in_every_time_zone(connection: Connection, file: Path, zone: str) -> None:
+    with connection.transaction():
+        connection.execute(f"SET LOCAL timezone = '{zone}'")
+        for condition in ("> '2024-01-02'", "<= TIMESTAMPTZ '2024-01-02 03:00'", "IN ('2024-01-02', '2024-01-01 05:00Z')"):
+            expected = connection.execute(f"SELECT count(*) FROM ? f WHERE z {condition}", [ROWS]).fetchall()
+            assert connection.execute(f"SELECT count(*) FROM '{file}' WHERE z {condition}").fetchall() == expected
+
+
+def test_a_column_that_is_cast_to_the_first_files_type_is_not_filtered(connection: Connection, tmp_path: Path) -> None:
+    pq.write_table(pa.table({"d": [FIRST.date()]}), tmp_path / "1.parquet")
+    pq.write_table(pa.table({"d": pa.array([FIRST], pa.timestamp("us"))}), tmp_path / "2.parquet")
+    assert connection.execute(f"SELECT count(*) FROM '{tmp_path}/*.parquet' WHERE d = '2024-01-01 05:00'").fetchall() == [(2,)]
 
 
 def test_conditions_with_parameters_are_pushed_down(connection: Connection, file: Path) -> None:
