@@ -504,7 +504,7 @@ class Cursor:
         return self._maker[1]
 
     def _table_names(self) -> list[str]:
-        result = self._connection.run_statement("SHOW TABLES", ()).next_result()
+        result = self._connection.run_statement("SHOW /* dialect: postgresql */ TABLES", ()).next_result()
         assert result is not None, "SHOW gives rows"
         at = [column.name for column in result.shape.columns].index("table_name")
         if isinstance(result, Inline):

@@ -24,6 +24,7 @@ from sqlglot.parsers.duckdb import DuckDBParser
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
+from dsdb.sql.functions.duckdb_builtins import empty_database
 from dsdb.sql.parse.trees import Fact
 from dsdb.sql.text.scanner import substituted
 
@@ -35,10 +36,10 @@ _TAIL = "with_ order limit offset"
 _NODES = f"""
 Select: expressions from_ joins where group having qualify windows distinct sample {_TAIL}
 Union Intersect Except: this expression distinct by_name {_TAIL}
-Subquery: this alias pivots {_TAIL}
+Subquery: this alias pivots sample {_TAIL}
 Values: expressions alias {_TAIL}
 Pivot: this expressions using group unpivot into fields alias include_nulls columns pivot_column_naming {_TAIL}
-Table: this db catalog alias pivots ordinality
+Table: this db catalog alias pivots ordinality sample
 Join: this on using side kind method
 With: expressions recursive
 CTE: this alias materialized
@@ -50,9 +51,9 @@ Unnest: expressions alias offset
 Group: expressions all
 Distinct: expressions on
 Ordered: this desc nulls_first
-Limit Offset: expression
+Limit Offset: expression limit_options
 Fetch: direction count limit_options
-LimitOptions: rows
+LimitOptions: rows percent
 Window: this alias over partition_by order spec
 WindowSpec: kind start start_side end end_side exclude
 Insert: this expression by_name alternative conflict returning with_
@@ -60,7 +61,7 @@ OnConflict: expressions action conflict_keys where
 Update: this expressions from_ where returning with_
 Delete: this using where returning with_
 Star: except_ replace rename
-Column: this table
+Column: this table db catalog
 Identifier: this quoted
 Literal: this is_string
 Interval: this unit
@@ -79,9 +80,10 @@ AtTimeZone: this zone
 Comprehension: this expression iterator condition
 Lambda: this expressions colon
 Anonymous Order Bracket Schema UnpivotColumns: this expressions
-Tuple Array Rollup Cube GroupingSets Returning: expressions
+Tuple Struct Array Rollup Cube GroupingSets Returning: expressions
 From Where Having Qualify Summarize Describe Paren Not Neg Boolean Var Placeholder RawString DataTypeParam: this
-Exists Any All IgnoreNulls RespectNulls: this
+Exists Any All IgnoreNulls RespectNulls ToMap PositionalColumn BitwiseNot: this
+PropertyEQ Glob BitwiseLeftShift BitwiseRightShift: this expression
 And Or EQ NEQ LT LTE GT GTE NullSafeEQ NullSafeNEQ Add Sub Mul Div IntDiv Mod Pow BitwiseAnd BitwiseOr: this expression
 Dot Slice Filter WithinGroup Extract Escape RegexpLike SimilarTo StartsWith JSONExtract JSONExtractScalar: this expression
 Null CurrentDate CurrentTimestamp CurrentUser:
@@ -93,11 +95,20 @@ else end escape except exclude exists extract false fetch filter first for from 
 intersect interval into is isnull join lambda last lateral like limit materialized name not notnull null nulls offset on only or order
 ordinality partition percent pivot pivot_longer pivot_wider position qualify recursive rename replace respect returning rollup row rows
 sample select set sets similar some substring summarize table then time to trim true try_cast union unknown unnest unpivot update using
-value values when where window with within zone
+value values when where window with within zone map tablesample
 """
 _LEVELS = (
-    *("JSONExtract", "Or", "And", "Not", "Is NullSafeEQ NullSafeNEQ", "EQ NEQ LT LTE GT GTE", "In Between Like ILike SimilarTo Escape"),
-    *("DPipe BitwiseAnd BitwiseOr RegexpLike StartsWith JSONExtractScalar", "Add Sub", "Mul Div IntDiv Mod", "Pow", "AtTimeZone", "Neg"),
+    *(
+        "JSONExtract",
+        "Or",
+        "And",
+        "Not",
+        "Is NullSafeEQ NullSafeNEQ",
+        "EQ NEQ LT LTE GT GTE",
+        "In Between Like ILike SimilarTo Glob Escape",
+    ),
+    "DPipe BitwiseAnd BitwiseOr BitwiseLeftShift BitwiseRightShift BitwiseNot RegexpLike StartsWith JSONExtractScalar",
+    *("Add Sub", "Mul Div IntDiv Mod", "Pow", "AtTimeZone", "Neg"),
     "Bracket",
 )
 _PRECEDENCE = {name: level for level, names in enumerate(_LEVELS) for name in names.split()}
@@ -152,7 +163,7 @@ class _Parser(DuckDBParser):
 
     def _parse_star_ops(self) -> Any:
         if self._match_text_seq("COLUMNS", advance=False):
-            raise refusal("*COLUMNS")
+            return exp.Anonymous(this="unpack", expressions=[self._parse_function()])
         return super()._parse_star_ops()
 
     def _parse_in(self, this: Any, alias: bool = False) -> Any:
@@ -212,15 +223,9 @@ def _with_wrapped_literals(tokens: Sequence[Token]) -> list[Token]:
     return found
 
 
-@cache
-def _database() -> duckdb.DuckDBPyConnection:
-    """Return an empty database, which never runs a client's text."""
-    return duckdb.connect(config={"threads": 1, "enable_external_access": False, "autoload_known_extensions": False})
-
-
 def _check_syntax(text: str) -> None:
     try:
-        with _database().cursor() as cursor:
+        with empty_database().cursor() as cursor:
             cursor.extract_statements(text)
     except duckdb.Error as error:
         raise SqlSyntaxError(str(error).splitlines()[0].removeprefix("Parser Error: ")) from None
@@ -280,5 +285,5 @@ def output_name(node: exp.Expr) -> str:
 @cache
 def duckdb_function_names() -> frozenset[str]:
     """Return the names of all of DuckDB's functions."""
-    with _database().cursor() as cursor:
+    with empty_database().cursor() as cursor:
         return frozenset(name.lower() for (name,) in cursor.execute("SELECT function_name FROM duckdb_functions()").fetchall())

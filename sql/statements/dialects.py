@@ -99,7 +99,7 @@ class DialectRunner:
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
     ) -> ParsedStatement | None:
         """Return the one statement that a run would execute; None if that may depend on rows, or if the run would fail."""
-        if any(word in statement.text.lower() for word in ("pivot", "summarize", "describe")):
+        if any(word in statement.text.lower() for word in ("pivot", "summarize", "describe", "variable")):
             return None
         try:
             first, *others = await self._steps(session, statement, parameters)
@@ -108,7 +108,7 @@ class DialectRunner:
         return None if others else first
 
     async def _run_together(self, session: SessionState, steps: Sequence[ParsedStatement], parameters: Sequence[Parameter]) -> Result:
-        """Run the steps of CREATE OR REPLACE TABLE in one transaction."""
+        """Run the steps of CREATE TABLE or ALTER TABLE in one transaction."""
         if is_alone := session.transaction is None:
             self._transactions.begin(session, is_implicit=False)
         try:
@@ -116,7 +116,7 @@ class DialectRunner:
                 await self._executor.run(session, step, parameters[: step.parameters], is_counted=False)
             if is_alone:
                 await self._executor.run(session, self._planner.prepare("COMMIT")[0], (), is_counted=False)
-            return Result("CREATE TABLE")
+            return Result("ALTER TABLE" if steps[0].text.upper().startswith("ALTER") else "CREATE TABLE")
         finally:
             if is_alone:
                 await self._transactions.end(session)

@@ -3,6 +3,7 @@
 import re
 from itertools import count, islice
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import SqlError, SqlSyntaxError
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, Kind, masked, parts_of, statement_spans, substituted
 
@@ -24,6 +25,20 @@ REPLACED_TABLE = re.compile(
     rf"create\s+or\s+replace\s+(?P<temporary>temp(?:orary)?\s+)?table\s+(?P<schema>(?:(?:{MASKED_NAME})\s*\.\s*)*)(?P<name>{MASKED_NAME})",
     re.IGNORECASE,
 )
+TABLE_NAME = rf"(?>{MASKED_NAME}(?:\s*\.\s*{MASKED_NAME})*)"
+COMMANDS = {
+    name: deferrable_pattern(f"(?is){pattern}")
+    for name, pattern in {
+        "show tables": r"(?:show\s+tables|pragma\s+show_tables)\s*$",
+        "table info": r"pragma\s+table_info\s*\(\s*'?(?P<name>[\w#.]+)'?\s*\)\s*$",
+        "create macro": r"create\s+(?P<replace>or\s+replace\s+)?(?P<temporary>temp\w*\s+)?macro\s+(?P<name>\w+)\s*(?P<rest>.*)",
+        "drop macro": r"drop\s+macro\s+(?:table\s+)?(?P<if>if\s+exists\s+)?(?P<name>\w+)\s*$",
+        "set variable": r"set\s+variable\s+(?P<name>\w+)\s*(?:=|to\b)(?P<rest>.*)",
+        "reset variable": r"reset\s+variable\s+(?P<name>\w+)\s*$",
+    }.items()
+}
+"""The statements without a query that the dialect has."""
+_DEFINITION = deferrable_pattern(r"(?i)(?:create\s+(?:temp\w*\s+)?table|alter\s+table|create\s+(?:unique\s+)?index)\b[^?]*$")
 _SETS_DIALECT = re.compile(r"""(?:set|local|session|set_config\()\s*['"]?dialect\b""", re.IGNORECASE)
 _CATALOG = re.compile(
     r"\b(?:(?:pg_catalog|information_schema)\.|(?:from|join)\s+(?:system\.|changes\(|pg_(?!temp))|pg_\w+\()", re.IGNORECASE
@@ -49,21 +64,24 @@ def follows_dialect(statement: str) -> bool:
     """Tell whether the setting applies to a statement.
 
     Drivers and tools query the catalogue in PostgreSQL's dialect, whatever their user has set.
-    An INSERT of constants needs no translation, unless PostgreSQL would fold the names of its columns.
+    An INSERT of constants needs no translation, unless it names columns.
     """
     words = masked(statement)
     if REPLACED_TABLE.match(words):
         return True
-    if not _HEAD.match(words) or (_CATALOG.search(words) and not _OF_DUCKDB.search(words)):
-        return False
-    if (
-        (values := _VALUES.match(words))
-        and not re.search("[A-Z]", values[0].partition("(")[2].partition(")")[0])
-        and not _CONSTANTS.sub("", words[values.end() :])
-    ):
+    if not _HEAD.match(words):
+        if not any(each.match(words) for each in (_DEFINITION, *COMMANDS.values())):
+            return False
+    elif (_CATALOG.search(words) and not _OF_DUCKDB.search(words)) or constant_insert_head(words).count("(") == 1:
         return False
     comments = (statement[part.start : part.end] for part in parts_of(statement) if part.kind is not Kind.STRING)
     return "/* dialect: postgresql */" not in comments
+
+
+def constant_insert_head(words: str) -> str:
+    """Return a masked INSERT up to its first value, if it has only literals and parameters; else an empty text."""
+    values = _VALUES.match(words)
+    return values[0] if values and not _CONSTANTS.sub("", words[values.end() :]) else ""
 
 
 def sets_dialect(text: str) -> bool:
@@ -86,6 +104,6 @@ def with_numbered_parameters(statement: str) -> tuple[str, int]:
 def add_dialect_hint(error: SqlError, text: str) -> None:
     """Name the setting in the error of a text that looks like DuckDB's."""
     for words in map(str.strip, masked(text[:HINTED_CHARS_MAX]).split(";")):
-        if REPLACED_TABLE.match(words) or (_HEAD.match(words) and _OF_DUCKDB.search(words)):
+        if any(each.match(words) for each in (REPLACED_TABLE, *COMMANDS.values())) or (_HEAD.match(words) and _OF_DUCKDB.search(words)):
             error.hint = f"{DIALECT_HINT} {error.hint or ''}".strip()
             return

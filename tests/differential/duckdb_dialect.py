@@ -43,6 +43,8 @@ _LEAVES = {
     "span": "INTERVAL 2 <part>; INTERVAL (i) <part>; INTERVAL '1 month 2 days'",
     "number": "<int>; <decimal>; <double>",
     "any": "<int>; <decimal>; <double>; <text>; <date>; <stamp>; <bool>; <list>",
+    "nested": """{a: <any>, b: <any>}; {a: <any>}.a; [<list>, <list>]; [[<any>], NULL][<small>]; {a: {b: [<any>]}}.a.b; to_json(<any>);
+        MAP {'a': <any>}[<text>]; [{k: e} FOR e IN <list>]; json_object('k', <any>) ->> 'k'; [[<number>], [<number>]]""",
     "part": "year; quarter; month; week; day; hour; minute; second; millisecond",
     "field": "<part>; dow; isodow; doy; decade; century; isoyear; microsecond",
     "sign": "=; <>; <; >=; IS DISTINCT FROM",
@@ -59,9 +61,11 @@ _LEAVES = {
     "set": "UNION; UNION ALL; EXCEPT; INTERSECT; EXCEPT ALL; UNION ALL BY NAME",
     "aggregate": """median(<number>); quantile_cont(<number>, <fraction>); quantile_disc(<any>, <fraction>); count(DISTINCT <any>);
         sum(<number>) FILTER (<bool>); list(<int> ORDER BY i <way>, id); last(<text> ORDER BY x <way>, id); arg_max(<text>, i);
-        string_agg(<any>, '-' ORDER BY id); any_value(<bool> ORDER BY id <way>); arg_min(<text>, i, 2)""",
+        string_agg(<any>, '-' ORDER BY id); any_value(<bool> ORDER BY id <way>); arg_min(<text>, i, 2); median(<any>);
+        quantile_cont(<stamp>, <fraction>); approx_quantile(<number>, <fraction>); list(<nested> ORDER BY id); arg_min(<any>, x)""",
     "window": """<aggregate>; <aggregate>; rank(); ntile(3); cume_dist(); lag(<any>); lead(<number>, 2, <number>); nth_value(<any>, 2);
-        last_value(<int> IGNORE NULLS); first_value(<bool> IGNORE NULLS); last(<any>); lag(<any>, <small>)""",
+        last_value(<int> IGNORE NULLS); first_value(<bool> IGNORE NULLS); last(<any>); lag(<any>, <small>);
+        lag(<any> IGNORE NULLS); lead(<any>, 2 IGNORE NULLS); nth_value(<any>, 2 IGNORE NULLS)""",
     "query": """SELECT g, <aggregate> FROM t GROUP BY ALL; SELECT <aggregate> FROM t WHERE <bool>; SELECT id, <window> <over> FROM t;
         SELECT <any> AS k, count() FROM t GROUP BY ALL ORDER BY ALL <way>;
         FROM t SELECT id, <int> AS i WHERE <bool> ORDER BY i <way>, 1 LIMIT 4; SELECT g, sum(<int>) AS i FROM t GROUP BY g HAVING i > 0;
@@ -69,19 +73,19 @@ _LEAVES = {
         SELECT * EXCLUDE (l, s) FROM t <side> JOIN u USING (g, i); FROM u <side> JOIN t ON t.g = u.g AND t.i <near> u.i;
         SELECT <number> AS a, g FROM t <set> SELECT i, g FROM u <set> SELECT 1 a, 2 b; PIVOT t ON <small> USING <aggregate> GROUP BY f;
         UNPIVOT (SELECT id, <number> AS p, <number> AS q FROM t) ON p, q; SELECT column_type FROM (DESCRIBE SELECT <any> FROM t);
-        SELECT id, -id AS i FROM t ORDER BY i + 1 <way>, id""",
+        SELECT id, <nested> AS v FROM t; SUMMARIZE SELECT <any> AS v FROM t; SELECT id, -id AS i FROM t ORDER BY i + 1 <way>, id""",
 }
 _BRANCHES = {
     "int": """<int> + <int>; <int> - <int>; <int> * <small>; <int> // <int>; <int> % <int>; - <int>; <number>::bigint; <bool>::int;
         round(<int>, <digits>); date_part('<field>', <stamp>); date_diff('<part>', <stamp>, <stamp>); <list>[<small>];
         TRY_CAST(<text> AS int); list_sum(<list>); list_count(<list>); nullif(<int>, <number>); (SELECT max(i) FROM u WHERE u.g = t.g);
-        <int> & <int>; <date> - <date>""",
+        <int> & <int>; <date> - <date>; <int> << <digits>; <int> >> <small>; ~ <int>; list_reduce([1] || <list>, lambda p, q: p * 2 - q)""",
     "decimal": """<decimal> * <decimal>; <decimal> - <int>; <decimal> % <decimal>; round(<decimal>, <digits>); floor(<decimal>);
         abs(<decimal>); <number>::decimal(18, 2); coalesce(<decimal>, <int>); if(<bool>, <int>, <decimal>); trunc(<decimal>)""",
     "double": """<number> / <number>; <number> / <number>; <double> // <number>; <double> + <number>; <number> ** 2;
         round(<double>, <digits>); ceil(<int>); greatest(<double>, <number>); epoch(<stamp>); epoch(<span>); TRY_CAST(<text> AS double);
         list_avg(<list>);
-        <double> % <int>""",
+        <double> % <int>; round_even(<number>, <digits>)""",
     "text": r"""<any>::text; <text> || <any>; concat(<any>, <any>); concat_ws(<text>, <any>, <text>); <text>[<small>:<small>];
         <text>[<small>]; split_part(<text>, <text>, <small>); regexp_extract(<text>, <pattern>); regexp_extract(<text>, <pattern>, 1);
         dayname(<date>); regexp_replace(<text>, <pattern>, '[\1\0]', 'g'); regexp_replace(<text>, <pattern>, '');
@@ -96,7 +100,8 @@ _BRANCHES = {
         NOT <bool>; <bool> AND <bool>; <bool> OR <bool>; <any> IS NULL; <any> IS NOT NULL; <bool> IS NOT TRUE;
         <int> NOT IN (<number>, <int>); <int> IN <list>; <number> BETWEEN <number> AND <number>; <text> LIKE '%\_%';
         <text> NOT ILIKE <text>; <text> ~ <pattern>; <text> SIMILAR TO <pattern>; <number> IN (SELECT i FROM u);
-        <int> > ALL (SELECT g FROM u WHERE u.i > t.i); <int> = ANY(<list>); <number>::boolean""",
+        <int> > ALL (SELECT g FROM u WHERE u.i > t.i); <int> = ANY(<list>); <number>::boolean; <text> GLOB '[a-z]?*';
+        (g, <int>) IN ((1, 7), (2, <int>)); (g, i) NOT IN (SELECT g, i FROM u WHERE i > <small>)""",
     "list": """<list>[<small>:<small>]; <list> || <list>; [e + <int> FOR e IN <list> IF e > 0]; range(<small>, <small>, 3);
         list_apply(<list>, lambda e, p: p)""",
 }
@@ -114,6 +119,7 @@ _SYMBOLS = {
     "INTERVAL": "span",
     "TIME": "time",
     "ANY": "any",
+    "P": "any",
 }
 _NOT_GENERATED = re.compile(r"\W|random|current|version|val$|today|privilege|unnest|^arg|_by$|mode|rank|^lag|^lead|_value|row_n|ntile|cume")
 """Operators and window functions have rules of their own.  The others depend on the session, or on ties."""

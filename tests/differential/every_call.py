@@ -164,7 +164,11 @@ def calls() -> Iterator[Case]:
 def _calls_of(overload: Overload) -> Iterator[Case]:
     codes = [*overload.arguments] + ([overload.arguments[-1]] * 2 if overload.variadic else [])
     has_other_types = any(code not in (*SQL_TYPES, "any", "each") for code in codes)
-    if has_other_types or overload.name.startswith(("enum_", "jsonb_path_", "ROW", "DOMAIN_")) or overload.name in ("array", "ARRAY"):
+    if (
+        has_other_types
+        or overload.name.startswith(("enum_", "jsonb_path_", "ROW", "DOMAIN_", "DUCKDB_"))
+        or overload.name in ("array", "ARRAY")
+    ):
         return  # scripts compare functions of arrays, enums, paths and the catalogue with PostgreSQL
     if overload.name.startswith(("pg_lsn", "pg_wal_lsn")):
         return  # they have text where PostgreSQL has pg_lsn

@@ -1,6 +1,7 @@
 """Translates sqlglot's trees of DuckDB's dialect to dsdb's SQL, which the binder then takes like any client's.
 
-    statements ─▶ queries ─▶ sources, reshaping ─▶ expressions ─▶ calls ─▶ signatures ─▶ values
+    statements ─▶ queries ─▶ sources, reshaping ─▶ expressions ─▶ calls ─▶ macros, functions ─▶ nested, signatures ─▶ values
+        └─▶ definitions
 
 It resolves names and derives types by DuckDB's rules, because both decide what an expression means.
 

@@ -1,38 +1,64 @@
 """Translates calls with their clauses: aggregates, windows, lambdas, and the functions that DuckDB lacks, such as a user's."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
+from functools import partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.duckdb_dialect.functions import FUNCTIONS, argument, called, constant
-from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope
+from dsdb.sql.bind.duckdb_dialect.functions import FUNCTIONS, called, parsed_time
+from dsdb.sql.bind.duckdb_dialect.macros import expanded_macro, variable
+from dsdb.sql.bind.duckdb_dialect.nested import fields, map_of, struct_of, to_json
+from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, matching
 from dsdb.sql.bind.duckdb_dialect.signatures import AGGREGATES, SCALARS, resolve
 from dsdb.sql.bind.duckdb_dialect.values import (
     EXACT,
+    INTEGERS,
+    MOMENTS,
     NULL,
+    NUMBERS,
     Has,
     Value,
     cast,
     combined,
+    constant,
+    exactly_typed,
     filled,
+    is_plain,
+    item_of,
     list_of,
     listed,
     mapped,
+    native_name,
     own_type,
-    scale_of,
     settled,
 )
 from dsdb.sql.parse.duckdb_parser import construct_name, duckdb_function_names, refusal
 from dsdb.sql.text.names import quoted_name
 
-_QUANTILES = ("median", "quantile", "quantile_cont", "quantile_disc")
+_QUANTILES = ("median", "quantile", "quantile_cont", "quantile_disc", "approx_quantile")
 _ORDERED_SETS = {"percentile_cont": "quantile_cont", "percentile_disc": "quantile_disc", "mode": "mode"}
 _VOLATILE = ("random", "uuid", "uuidv4", "gen_random_uuid", "nextval")
 _MAPS = ("list_transform", "list_apply", "array_transform", "array_apply", "apply")
 _FILTERS = ("list_filter", "array_filter", "filter")
-_OF_LISTS = ("sum", "avg", "min", "max", "count", "median", "bool_and", "bool_or", "stddev_samp", "stddev_pop", "var_samp", "var_pop")
+_OF_LISTS = (
+    "sum",
+    "avg",
+    "min",
+    "max",
+    "count",
+    "median",
+    "bool_and",
+    "bool_or",
+    "stddev_samp",
+    "stddev_pop",
+    "var_samp",
+    "var_pop",
+    "product",
+    "mad",
+    "histogram",
+)
 
 
 @dataclass
@@ -98,6 +124,8 @@ def call(node: exp.Expr, scope: Scope) -> Value:
         clauses.conditions.append(condition(node.expression.this, rows).sql)
         node = node.this
     name, nodes = _name_and_arguments(node)
+    if name in ("first", "last") and clauses.over:
+        name += "_value"
     if nodes and isinstance(nodes[-1], exp.IgnoreNulls | exp.RespectNulls):
         name, nodes[-1] = name + "/ignore_nulls" * isinstance(nodes[-1], exp.IgnoreNulls), nodes[-1].this
     if nodes and isinstance(nodes[-1], exp.Order) and nodes[-1].this:
@@ -107,10 +135,12 @@ def call(node: exp.Expr, scope: Scope) -> Value:
     if name == "count" and nodes == [exp.Star()]:
         nodes = []
     if name == "count" and len(nodes) == 1 and isinstance(nodes[0], exp.Tuple):
-        fields = [settled(rows.value(each)) for each in nodes[0].expressions]
-        return _aggregate(name, [combined(f"ROW({listed(fields)})", "record", fields)], clauses)
+        parts = [settled(rows.value(each)) for each in nodes[0].expressions]
+        return _aggregate(name, [combined(f"ROW({listed(parts)})", "record", parts)], clauses)
     if name in _QUANTILES and len(nodes) == 2 and isinstance(nodes[1], exp.Array):
         return _quantiles(name, rows.value(nodes[0]), list(map(rows.value, nodes[1].expressions)), clauses)
+    if name == "json_group_array" and len(nodes) == 1:
+        return called("json", filled("to_json({0})", "JSON", _aggregate("list", [to_json(rows.value(nodes[0]))], clauses)))
     if name in AGGREGATES or name in _QUANTILES:
         return _aggregate(name, list(map(rows.value, nodes)), clauses)
     if clauses != _Clauses(conditions=list(scope.cell)):
@@ -132,6 +162,11 @@ def _name_and_arguments(node: exp.Expr) -> tuple[str, list[exp.Expr]]:
     raise refusal(f"{construct_name(node)} at this place")
 
 
+def aggregated(name: str, *values: Value) -> Value:
+    """Translate a call of an aggregate without clauses."""
+    return _aggregate(name, list(values), _Clauses())
+
+
 def _aggregate(name: str, values: list[Value], clauses: _Clauses) -> Value:
     if name in _QUANTILES:
         return _quantile(name, values, clauses)
@@ -139,8 +174,10 @@ def _aggregate(name: str, values: list[Value], clauses: _Clauses) -> Value:
         values[2] = cast(values[2], settled(values[0]).type)
     if name in ("string_agg", "group_concat", "listagg") and values:
         values[0] = cast(values[0], "VARCHAR")
-    if name in ("first", "last") and clauses.over:
-        name += "_value"
+    if name.endswith("/ignore_nulls") and (clauses.conditions or not clauses.over):
+        raise refusal("IGNORE NULLS with FILTER or without OVER")
+    if name == "count" and clauses.distinct and clauses.over:
+        name, clauses = "count/distinct", replace(clauses, distinct="")
     return clauses.fill(name, *resolve(name, values))
 
 
@@ -155,26 +192,19 @@ def _quantile(name: str, values: Sequence[Value], clauses: _Clauses) -> Value:
     value, fraction = settled(values[0]), Decimal("0.5" if name == "median" else constant(values[1], "a fraction"))
     if not 0 <= fraction <= 1:
         raise refusal("a fraction outside of 0 to 1")
-    ordered, count = "(array_sort(array_agg({0}){known}))", "count({0}){over}"
-    if name in ("quantile", "quantile_disc") or (name, value.type) == ("median", "VARCHAR"):
-        list_of(value.type)
+    if name != "approx_quantile":
+        is_discrete = name in ("quantile", "quantile_disc") or (name, value.type) == ("median", "VARCHAR")
+        name = "quantile_disc" if is_discrete else "quantile_cont"
+    if name == "quantile_disc" and not is_plain(value.type):
         # The float of the fraction must not be greater than the fraction.
-        grouped = f"percentile_disc({float(fraction) * (1 - 1e-15)!r}::float8) WITHIN GROUP (ORDER BY {{0}}){{over}}"
-        return clauses.fill(
-            name, f"{ordered}[greatest(ceil({count} * {fraction}), 1)::int]" if clauses.over else grouped, value.type, [value]
-        )
-    scale = scale_of(value.type) if value.kind == "DECIMAL" else None
-    number = argument(value if scale is None else filled(f"{{0}} * {10**scale}", "DECIMAL", value), "DOUBLE")
-    template = f"percentile_cont({fraction}) WITHIN GROUP (ORDER BY {{0}}){{over}}"
-    if clauses.over or scale is not None:
-        place = f"(({count} - 1) * {fraction}::float8)"
-        part = f"({place} - floor({place}))"
-        template = f"{ordered}[floor({place})::int + 1] * (1 - {part}) + {ordered}[ceil({place})::int + 1] * {part}"
-    found = clauses.fill(name, template, "DOUBLE", [number])
-    if scale is not None:
-        # DuckDB cuts off the digits that the type lacks.
-        return filled(f"(trunc({{0}})::bigint * 1e-{scale})::{own_type(value.type)}", value.type, found)
-    return cast(found, "FLOAT") if value.type == "FLOAT" else found
+        template = f"percentile_disc({float(fraction) * (1 - 1e-15)!r}::float8) WITHIN GROUP (ORDER BY {{0}}){{over}}"
+        return clauses.fill(name, template, value.type, [value])
+    if value.type == "DECIMAL" or (name == "quantile_cont" and value.type in (*INTEGERS, "DATE")):
+        value = cast(value, "TIMESTAMP" if value.type == "DATE" else "DOUBLE")
+    if name != "quantile_disc" and value.kind not in (*NUMBERS, *MOMENTS, "TIME") and (name, value.kind) != ("quantile_cont", "INTERVAL"):
+        raise refusal(f"{name} of {value.kind}")
+    template = f"{native_name(name)}({{distinct}}{{0}}, {fraction:f}::numeric(18,15)){{over}}"
+    return clauses.fill(name, template, value.type, [exactly_typed(value)])
 
 
 def _scalar(name: str, nodes: Sequence[exp.Expr], scope: Scope) -> Value:
@@ -186,7 +216,13 @@ def _scalar(name: str, nodes: Sequence[exp.Expr], scope: Scope) -> Value:
     if name == "array" and len(nodes) == 1 and isinstance(nodes[0], exp.Query):
         rows = scope.value(nodes[0])
         return filled("ARRAY{0}", list_of(rows.type), rows)
+    if name in _OF_NODES and (special := _OF_NODES[name](nodes, scope)) is not None:
+        return special
+    if not is_translated(name) and (macro := expanded_macro(name, nodes, scope, is_table=False)):
+        return macro[1].value(macro[0])._replace(literal=None)
     values = list(map(scope.value, nodes))
+    if name == "getvariable" and len(values) == 1:
+        return variable(constant(values[0], "the name of a variable"), scope)
     if name in ("grouping", "grouping_id"):
         return Value(f"(grouping({listed(values)})::bigint)", "BIGINT", Has.AGGREGATE)
     if name in ("list_aggregate", "list_aggr") and len(values) == 2:
@@ -213,16 +249,10 @@ def own_call(name: str, values: Sequence[Value]) -> str:
     return f"{quoted_name(name)}({listed([NULL if each.sql.startswith('$') else each for each in constants])})"
 
 
-def _item(items: Value, alias: str) -> Value:
-    if items.kind != "LIST":
-        raise refusal(f"{items.type} in the place of a list")
-    return Value(f"{alias}.item", items.type[:-2])
-
-
 def _of_list(name: str, items: Value) -> Value:
     if name not in _OF_LISTS:
         raise refusal(f"{name} of a list")
-    result = _aggregate(name, [_item(items, "items")], _Clauses())
+    result = aggregated(name, item_of(items))
     return filled(
         "CASE WHEN {0} IS NOT NULL THEN (SELECT {result} FROM unnest({0}) items(item)) END", result.type, items, result=result.sql
     )
@@ -231,9 +261,77 @@ def _of_list(name: str, items: Value) -> Value:
 def comprehension(source: exp.Expr, names: Sequence[exp.Expr], result: exp.Expr | None, kept: exp.Expr | None, scope: Scope) -> Value:
     """Translate an expression over those items of a list that meet a condition.  names: of an item, and of its position."""
     items, alias = scope.value(source), f"items{scope.depth}"
-    item = _item(items, alias)
-    inner = scope.inner([Column(name.name, value) for name, value in zip(names, (item, Value(f"{alias}.place", "BIGINT")))])
+    item = item_of(items, alias)
+    inner = _lambda_scope(names, (item, Value(f"{alias}.place", "BIGINT")), scope)
     value, test = item if result is None else settled(inner.value(result)), None if kept is None else condition(kept, inner)
     if any(each.has & ~Has.COLUMN for each in (value, test or NULL)):
         raise refusal("an aggregate or a volatile function in a lambda")
     return mapped(items, value, alias, test)
+
+
+def _lambda_scope(names: Sequence[exp.Expr], values: Sequence[Value], scope: Scope) -> Scope:
+    inner = scope.inner([Column(name.name, value) for name, value in zip(names, values)])
+    inner.arguments = {name: value for name, value in scope.arguments.items() if not matching(inner.columns, name)}
+    return inner
+
+
+def _reduced(nodes: Sequence[exp.Expr], scope: Scope) -> Value | None:
+    """Translate list_reduce to a recursive query with one step for each item."""
+    if len(nodes) not in (2, 3) or not isinstance(function := nodes[1], exp.Lambda) or len(function.expressions) != 2:
+        return None
+    items, alias = scope.value(nodes[0]), f"items{scope.depth}"
+    if nodes[2:]:
+        longer = called("list_prepend", scope.value(nodes[2]), items)
+        items = filled("CASE WHEN {0} IS NOT NULL THEN {1} END", longer.type, items, longer)
+    type_ = item_of(items).type
+    pair = Value(f"{alias}.total", type_), Value(f"({alias}.list[{alias}.place + 1])", type_)
+    step = settled(_lambda_scope(function.expressions, pair, scope).value(function.this))
+    if step.has & ~Has.COLUMN or step.type != type_ or step.kind == "LIST":
+        raise refusal("list_reduce with an aggregate, a volatile function, or a result of another type than the items")
+    template = """WITH RECURSIVE {alias}(list, place, total) AS (SELECT {0}, 1, ({0}[1])::{type}
+        UNION ALL SELECT list, place + 1, {1}::{type} FROM {alias} WHERE place < cardinality(list))
+        SELECT total FROM {alias} WHERE place = cardinality(list)"""
+    return filled(template, type_, items, step, alias=alias, type=own_type(type_))
+
+
+def packed_struct(nodes: Sequence[exp.Expr], scope: Scope, first: Mapping[str, Value] | None = None) -> Value:
+    """Translate the fields of a struct.  first: those before them."""
+    if not all(isinstance(each, exp.PropertyEQ | exp.Column) for each in nodes):
+        raise refusal("a field without a name")
+    first, values = first or {}, [scope.value(each.expression or each) for each in nodes]
+    return struct_of([*first, *[each.name for each in nodes]], [*first.values(), *values])
+
+
+def _map(nodes: Sequence[exp.Expr], scope: Scope) -> Value | None:
+    lists = [list(map(scope.value, each.expressions)) for each in nodes if isinstance(each, exp.Array)]
+    return map_of(lists[0], lists[1]) if len(nodes) == len(lists) == 2 and len(lists[0]) == len(lists[1]) else None
+
+
+def _tried(nodes: Sequence[exp.Expr], scope: Scope) -> Value | None:
+    """Translate TRY.  It catches only the errors of an outermost cast."""
+    if len(nodes) != 1 or not isinstance(node := nodes[0], exp.Cast):
+        return None
+    return scope.value(exp.TryCast(this=node.this.copy(), to=node.to.copy()))
+
+
+def _by_formats(name: str, nodes: Sequence[exp.Expr], scope: Scope) -> Value | None:
+    if len(nodes) != 2 or not isinstance(nodes[1], exp.Array) or not nodes[1].expressions:
+        return None
+    text, (*formats, last) = scope.value(nodes[0]), map(scope.value, nodes[1].expressions)
+    return called("coalesce", *[parsed_time("try_strptime", text, each) for each in formats], parsed_time(name, text, last))
+
+
+_OF_NODES: dict[str, Callable[[Sequence[exp.Expr], Scope], Value | None]] = {
+    **dict.fromkeys(("list_reduce", "array_reduce", "reduce"), _reduced),
+    **{name: partial(_by_formats, name) for name in ("strptime", "try_strptime")},
+    "struct_pack": packed_struct,
+    "struct_insert": lambda nodes, scope: packed_struct(nodes[1:], scope, fields(scope.value(nodes[0]))) if nodes else None,
+    "map": _map,
+    "try": _tried,
+}
+"""The functions that need their arguments as they are written.  Each returns None for other forms."""
+
+
+def is_translated(name: str) -> bool:
+    """Tell whether the dialect has a function, so that no macro can have its name."""
+    return any(name in names for names in (FUNCTIONS, SCALARS, AGGREGATES, _OF_NODES, _QUANTILES, _MAPS, _FILTERS))

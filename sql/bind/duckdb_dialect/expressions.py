@@ -2,15 +2,18 @@
 
 import re
 from collections.abc import Callable, Sequence
+from itertools import chain
 from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.duckdb_dialect.calls import call, comprehension, condition
-from dsdb.sql.bind.duckdb_dialect.functions import argument, called, interval, json_member
+from dsdb.sql.bind.duckdb_dialect.calls import call, comprehension, condition, packed_struct
+from dsdb.sql.bind.duckdb_dialect.functions import argument, called, interval
+from dsdb.sql.bind.duckdb_dialect.nested import map_of, member
 from dsdb.sql.bind.duckdb_dialect.scope import Query, Scope, select
 from dsdb.sql.bind.duckdb_dialect.signatures import applied
 from dsdb.sql.bind.duckdb_dialect.values import (
+    EXACT,
     NULL,
     NUMBERS,
     Has,
@@ -19,6 +22,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     combined,
     comparable,
     filled,
+    kind_of,
     list_of,
     listed,
     string,
@@ -50,6 +54,12 @@ _OPERATORS: dict[type, str] = {
     exp.DPipe: "||",
     exp.BitwiseAnd: "&",
     exp.BitwiseOr: "|",
+    exp.BitwiseLeftShift: "<<",
+    exp.BitwiseRightShift: ">>",
+    exp.BitwiseNot: "~",
+    exp.Glob: "glob",
+    exp.JSONExtract: "json_extract",
+    exp.JSONExtractScalar: "json_extract_string",
     exp.StartsWith: "starts_with",
     exp.RegexpLike: "regexp_matches",
     exp.SimilarTo: "regexp_full_match",
@@ -103,12 +113,14 @@ def _parameter(node: exp.Placeholder, scope: Scope) -> Value:
 
 
 def _column(node: exp.Column, scope: Scope) -> Value:
-    return scope.find(node.name, node.table).value if isinstance(node.this, exp.Identifier) else scope.value(node.this)
+    return scope.find_path([each.name for each in node.parts]).value if isinstance(node.this, exp.Identifier) else scope.value(node.this)
 
 
 def _dot(node: exp.Dot, scope: Scope) -> Value:
     if isinstance(node.this, exp.Identifier) and isinstance(node.expression, exp.Identifier):
-        return scope.find(node.expression.name, node.this.name).value
+        return scope.find_path([node.this.name, node.expression.name]).value
+    if isinstance(node.expression, exp.Identifier):
+        return member(scope.value(node.this), string(node.expression.name))
     return call(node, scope)
 
 
@@ -173,7 +185,23 @@ def _quantified(left: Value, operator: str, node: exp.Expr, scope: Scope) -> Val
     return combined(f"{left.sql} {operator} ({query.sql})", "BOOLEAN", [left, rows])
 
 
+def _row_in(node: exp.In, scope: Scope) -> Value:
+    """Translate (a, b) IN (…)."""
+    lefts = list(map(scope.value, node.this.expressions))
+    if node.args.get("query"):
+        query, rows = _subquery(node.args["query"], scope)
+        if any(left.type != type_ and not {left.kind, kind_of(type_)} <= set(EXACT) for left, type_ in zip(lefts, query.types)):
+            raise refusal("IN of rows with different types")
+        return combined(f"({listed(lefts)}) IN {rows.sql}", "BOOLEAN", [*lefts, rows])
+    if not node.expressions or not all(isinstance(row, exp.Tuple) and len(row.expressions) == len(lefts) for row in node.expressions):
+        raise refusal("this form of IN")
+    tests = [[compared("=", left, scope.value(right)) for left, right in zip(lefts, row.expressions)] for row in node.expressions]
+    return combined(" OR ".join([" AND ".join([each.sql for each in row]) for row in tests]), "BOOLEAN", chain(*tests))
+
+
 def _in(node: exp.In, scope: Scope) -> Value:
+    if isinstance(node.this, exp.Tuple):
+        return _row_in(node, scope)
     left = scope.value(node.this)
     if node.args.get("query"):
         return _quantified(left, "IN", node.args["query"], scope)
@@ -218,15 +246,15 @@ def _subscript(node: exp.Bracket, scope: Scope) -> Value:
     if len(node.expressions) == 1 and isinstance(part := node.expressions[0], exp.Slice):
         ends = [scope.value(end) if end else _number(default) for end, default in ((part.this, "1"), (part.expression, "-1"))]
         return called("list_slice", scope.value(node.this), *ends)
-    return called("list_extract", *map(scope.value, [node.this, *node.expressions]))
+    value, *keys = map(scope.value, [node.this, *node.expressions])
+    return called("struct_extract" if value.kind in ("STRUCT", "MAP") else "list_extract", value, *keys)
 
 
-def _document(node: exp.Expr, scope: Scope) -> Value:
-    if isinstance(node, exp.Paren):
-        return _document(node.this, scope)
-    return (
-        json_member(_document(node.this, scope), scope.value(node.expression)) if isinstance(node, exp.JSONExtract) else scope.value(node)
-    )
+def _map(node: exp.ToMap, scope: Scope) -> Value:
+    pairs = node.this.expressions
+    if not all(isinstance(each, exp.PropertyEQ) for each in pairs):
+        raise refusal("this form of MAP")
+    return map_of([scope.value(each.this) for each in pairs], [scope.value(each.expression) for each in pairs])
 
 
 def _trim(node: exp.Trim, scope: Scope) -> Value:
@@ -268,7 +296,8 @@ _RULES: dict[type, Callable[[Any, Scope], Value]] = {
     exp.Exists: lambda node, scope: filled("EXISTS {0}", "BOOLEAN", _subquery(node.this, scope)[1]),
     exp.Array: _array,
     exp.Bracket: _subscript,
-    exp.JSONExtractScalar: lambda node, scope: called("json_extract_string", _document(node.this, scope), scope.value(node.expression)),
+    exp.Struct: lambda node, scope: packed_struct(node.expressions, scope),
+    exp.ToMap: _map,
     exp.Extract: lambda node, scope: called("date_part", string(node.name), scope.value(node.expression)),
     exp.AtTimeZone: lambda node, scope: called("timezone", *_parts(node, scope, "zone", "this")),
     exp.Substring: lambda node, scope: called("substring", *_parts(node, scope, "this", "start", "length")),

@@ -5,7 +5,8 @@ import re
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from dsdb.sql.bind.duckdb_dialect.signatures import applied
+from dsdb.sql.bind.duckdb_dialect.nested import NESTED_FUNCTIONS
+from dsdb.sql.bind.duckdb_dialect.signatures import SCALARS, applied
 from dsdb.sql.bind.duckdb_dialect.values import (
     EXACT,
     INTEGERS,
@@ -15,14 +16,18 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     UNTYPED,
     Has,
     Value,
+    as_item,
     cast,
     combined,
     common_type,
     comparable,
+    constant,
     filled,
     is_implicit,
+    is_plain,
     list_of,
     listed,
+    native,
     own_type,
     scale_of,
     settled,
@@ -30,6 +35,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     string,
     unified,
 )
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.names import quoted_text
 
@@ -68,13 +74,6 @@ _FIELDS = {
 }
 _CLASSES = {"d": "0-9", "w": "0-9A-Za-z_", "s": r" \t\n\f\r"}
 _PATTERN_PART = re.compile(r"\[\^?(?:\\.|[^]\[\\])+\]|\\.|\(\?:?|(?:[*+?]|\{\d+,?\d*\})\??|.", re.DOTALL)
-
-
-def constant(value: Value, what: str) -> str:
-    """Return the text of a literal.  Raises FeatureNotSupportedError."""
-    if value.literal is None:
-        raise refusal(f"{what} that is not a literal")
-    return value.literal
 
 
 def _integer(value: Value, what: str) -> int:
@@ -156,6 +155,12 @@ def _round(value: Value, places: Value | None = None) -> Value:
     return cast(result, "FLOAT") if value.type == "FLOAT" else result
 
 
+def _round_even(value: Value, places: Value) -> Value:
+    if value.kind not in NUMBERS or not is_plain(value.type):
+        raise refusal(f"round_even of {value.type}")
+    return native("round_even", _round(value, places).type, value, places)
+
+
 # Any type.
 
 
@@ -173,7 +178,7 @@ def _nullif(value: Value, other: Value) -> Value:
 
 def _list(*items: Value) -> Value:
     type_ = list_of(common_type([each.type for each in items]))
-    return combined(f"ARRAY[{listed(unified(items))}]::{own_type(type_)}", type_, items)
+    return combined(f"ARRAY[{listed(map(as_item, unified(items)))}]::{own_type(type_)}", type_, items)
 
 
 def series(name: str, values: Sequence[Value]) -> tuple[str, str]:
@@ -217,30 +222,11 @@ def _concat(name: str, *values: Value) -> Value:
     return combined(f"{name}({listed(_texts(values))})", "VARCHAR", values)
 
 
-def _fixed_point(value: Value, places: int) -> Value:
-    """Print a DOUBLE as C does.  One with too many digits fails in a cast."""
-    scale, high = f"1e{places}::float8", "{0}::real::float8"
-    # The product may only seem to be a half.  Those of the high and the low bits are exact, and give its error.
-    error = f"{high} * {scale} - {{1}} + ({{0}} - {high}) * {scale}"
-    template = f"round({{1}} + CASE WHEN {{1}} - floor({{1}}) = 0.5 THEN sign({error}) / 4 ELSE 0 END)::bigint"
-    units = filled(template, "BIGINT", value, filled(f"{{0}} * {scale}", "DOUBLE", value))
-    text = f"CASE WHEN {{0}}::text LIKE '-%' THEN '-' ELSE '' END || (abs({{1}}) * 1e-{places})::numeric(38,{places})::text"
-    check = f"CASE WHEN abs({{0}}) >= 1e{14 - places} THEN 'too long to format: ' || {{0}}::text END::int::text"
-    return filled(f"coalesce({check}, {text})", "VARCHAR", value, units)
-
-
-def _format(field: str, template: Value, *values: Value) -> Value:
-    pieces = re.split(f"({field})", constant(template, "a format"))
-    if len(pieces) != 2 * len(values) + 1 or re.search("%" if "%" in field else "[{}]", "".join(pieces[::2])):
-        raise refusal(f"the format {template.sql}")
-    parts = [string(pieces[0])]
-    for value, mark, after in zip(map(settled, values), pieces[1::2], pieces[2::2]):
-        if "f" in mark and value.kind in ("DOUBLE", "DECIMAL"):
-            value = _fixed_point(cast(value, "DOUBLE"), int(mark.strip("%{:.f}")))
-        elif "f" in mark or value.type not in {"%d": INTEGERS, "%s": ("VARCHAR",)}.get(mark, (*INTEGERS, *MOMENTS, "VARCHAR", "BOOLEAN")):
-            raise refusal(f"formatting {value.type} by {mark}")
-        parts += (value, string(after))
-    return _joined(*parts)
+def _format(name: str, template: Value, first: Value, *others: Value) -> Value:
+    for value in (first, *others):
+        if not is_plain(value.type) or value.type == "TIMESTAMPTZ":
+            raise refusal(f"{name} of {value.type} without a cast")
+    return native(name, "VARCHAR", argument(template, "VARCHAR"), *map(settled, (first, *others)))
 
 
 def _split_part(text: Value, separator: Value, place: Value) -> Value:
@@ -353,28 +339,6 @@ def _regexp_split(text: Value, pattern: Value) -> Value:
     return filled("regexp_split_to_array({0}, {1})", "VARCHAR[]", argument(text, "VARCHAR"), _repeated_pattern(pattern))
 
 
-def json_member(document: Value, path: Value) -> Value:
-    """Translate `->`.  The result is only good for further steps, because DuckDB prints it anew."""
-    written = constant(path, "a path")
-    if re.fullmatch(r"\$(\.\w+|\[\d+\])*", written):
-        steps = [index or quoted_text(key) for key, index in re.findall(r"\.(\w+)|\[(\d+)", written)]
-    elif (path.type == "INTEGER" and written.isdigit()) or re.fullmatch(r"[^\W\d][\w -]*", written):
-        steps = [path.sql]
-    else:
-        raise refusal(f"the path {path.sql}")
-    document = document if document.type == "jsonb" else cast(document, "JSON")
-    return combined(" -> ".join([f"{document.sql}::json", *steps]), "JSON", [document])
-
-
-def _json_text(document: Value, path: Value) -> Value:
-    member = json_member(document, path)
-    text = filled("{0} #>> '{{}}'", "VARCHAR", member)
-    is_plain = "json_typeof({0}) IN ('string', 'boolean') OR {1} ~ '^(0|-?[1-9][0-9]*)$'"
-    # An object or an array fails in this cast.
-    number = cast(cast(filled(f"CASE WHEN NOT ({is_plain}) THEN {{1}} END", "VARCHAR", member, text), "DOUBLE"), "VARCHAR")
-    return filled("coalesce({0}, {1})", "VARCHAR", number, text)
-
-
 # Times.
 
 
@@ -457,10 +421,20 @@ def _strftime(value: Value, format_: Value) -> Value:
     return filled("to_char({0}, {1})", "VARCHAR", _moment(value), string(own or '""'))
 
 
+def parsed_time(name: str, text: Value, format_: Value) -> Value:
+    """Translate strptime or try_strptime to DuckDB's own."""
+    if re.search("%[zZn]", constant(format_, "a format")):
+        raise refusal("a time zone or nanoseconds in this format")
+    return native(name, "TIMESTAMP", argument(text, "VARCHAR"), format_)
+
+
 def _strptime(text: Value, format_: Value) -> Value:
     """Rewrite the text to the ISO format, whose cast checks the fields."""
     digits = {**dict.fromkeys(_NUMERIC_FIELDS, "([0-9]{1,2})"), "%Y": "([0-9]{4})", "%b": "([A-Za-z]{3})", "%B": "([A-Za-z]{3,9})"}
-    parts = _format_parts(format_, list(digits))
+    try:
+        parts = _format_parts(format_, list(digits))
+    except FeatureNotSupportedError:
+        return parsed_time("strptime", text, format_)
     fields = ["%m" if part in ("%b", "%B") else part for part in parts if part in digits]
     pattern = "".join([digits.get(part) or re.escape(part) for part in parts])
     defaults = zip(_NUMERIC_FIELDS, ("1900", "01", "01", "00", "00", "00"))
@@ -503,8 +477,9 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     ),
     "nullif": _nullif,
     "||": _joined,
-    "format": partial(_format, r"\{(?::\.[1-9]f)?\}"),
-    "printf": partial(_format, r"%(?:[sd]|\.[1-9]f)"),
+    **{name: partial(_format, name) for name in ("format", "printf")},
+    "round_even": _round_even,
+    "try_strptime": partial(parsed_time, "try_strptime"),
     "split_part": _split_part,
     "array_to_string": _array_to_string,
     "regexp_matches": partial(_matches, "%s"),
@@ -512,7 +487,7 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     "regexp_extract": _regexp_extract,
     "regexp_extract_all": _regexp_extract_all,
     "regexp_replace": _regexp_replace,
-    "json_extract_string": _json_text,
+    **NESTED_FUNCTIONS,
     "date": lambda value: cast(value, "DATE"),
     "dayname": lambda value: _strftime(value, string("%A")),
     "monthname": lambda value: _strftime(value, string("%B")),
@@ -525,10 +500,21 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
 
 def called(name: str, *arguments: Value) -> Value:
     """Translate a call of a scalar function or an operator.  Raises FeatureNotSupportedError."""
-    if name not in FUNCTIONS:
-        return applied(name, *arguments)
+    if name in FUNCTIONS and _accepts(FUNCTIONS[name], arguments):
+        try:
+            return FUNCTIONS[name](*arguments)
+        except FeatureNotSupportedError:
+            # DuckDB's own function takes the other patterns and formats.
+            if not any(each.template.startswith("@") for each in SCALARS.get(name, ())):
+                raise
+            for each in arguments[{"strftime": 1, "regexp_replace": 3}.get(name, 2) :]:
+                constant(each, f"a last argument of {name}")
+    return applied(name, *arguments)
+
+
+def _accepts(function: Callable[..., Value], arguments: Sequence[Value]) -> bool:
     try:
-        inspect.signature(FUNCTIONS[name]).bind(*arguments)
+        inspect.signature(function).bind(*arguments)
     except TypeError:
-        raise refusal(f"{name} with {len(arguments)} arguments") from None
-    return FUNCTIONS[name](*arguments)
+        return False
+    return True

@@ -3,12 +3,15 @@
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import starmap
 
 from sqlglot import exp
 
 from dsdb.sql.bind.duckdb_dialect.calls import condition
+from dsdb.sql.bind.duckdb_dialect.functions import called
+from dsdb.sql.bind.duckdb_dialect.nested import fields
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, Wanted, matching, only
-from dsdb.sql.bind.duckdb_dialect.values import Value, settled
+from dsdb.sql.bind.duckdb_dialect.values import Value, settled, string
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.parse.duckdb_parser import output_name, refusal
 from dsdb.sql.text.names import quoted_text
@@ -26,18 +29,62 @@ def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:
             test = inner.copy()
             test.set("this", exp.column("name"))
             found += _with_names(_star(inner.this, scope), "name", test, scope)
-        elif (columns := expanded(inner, scope)) is not None:
-            if re.search(r"\\(?!0)", alias):
-                raise refusal("a group of a pattern in an alias")
-            found += [Column(alias.replace("\\0", each.name) or each.name, settled(each.value)) for each in columns]
+        elif isinstance(inner, exp.PositionalColumn) and inner.name.isdecimal():
+            column = only(scope.columns[int(inner.name) - 1 : int(inner.name)], f"#{inner.name}")
+            found.append(Column(alias or column.name, column.value))
+        elif (columns := expanded(inner := _with_unpacked(inner, scope, alias), scope)) is not None:
+            found += [Column(_expanded_name(alias, each.name, inner, scope), settled(each.value)) for each in columns]
+        elif (struct := _unnested_struct(inner, scope)) is not None:
+            found += starmap(Column, fields(struct).items())
         else:
             value = settled(scope.value(inner))
-            name = alias or (scope.find(inner.name, inner.table).name if isinstance(inner, exp.Column) else output_name(node))
+            name = alias or (
+                scope.find_path([each.name for each in inner.parts]).name if isinstance(inner, exp.Column) else output_name(node)
+            )
             found.append(Column(name, value))
             scope.outputs += found[-1:] if alias else []
     if not found:
         raise UndefinedColumnError("the query has no columns")
     return found
+
+
+def _calls(node: exp.Expr, name: str) -> list[exp.Anonymous]:
+    nodes = node.walk(prune=lambda each: isinstance(each, exp.Query))
+    return [each for each in nodes if isinstance(each, exp.Anonymous) and each.name.lower() == name]
+
+
+def _with_unpacked(node: exp.Expr, scope: Scope, alias: str) -> exp.Expr:
+    """Replace each *COLUMNS(…) among the arguments of a call by its columns."""
+    if not _calls(node, "unpack"):
+        return node
+    for call in _calls(node := node.copy(), "unpack"):
+        inner = _calls(call, "columns")
+        if not alias or call.arg_key != "expressions" or [len(each.expressions) for each in inner] != [1] or inner != call.expressions:
+            raise refusal("*COLUMNS without an alias or at this place")
+        columns = _chosen(inner[0].expressions[0], scope)
+        if not set(columns) <= set(scope.columns):
+            raise refusal("*COLUMNS with REPLACE or RENAME")
+        call.replace([exp.column(each.name, each.table or None) for each in columns])
+    return node
+
+
+def _expanded_name(alias: str, name: str, node: exp.Expr, scope: Scope) -> str:
+    """Name one output of COLUMNS(…).  Its alias may refer to the groups of the pattern."""
+
+    def group(found: re.Match[str]) -> str:
+        if found[1] == "0":
+            return name
+        if not found[1].isdecimal() or not (pattern := _calls(node, "columns")[0].expressions[0]).is_string:
+            raise refusal(f"{found[0]} in this alias")
+        text = called("regexp_extract", string(name), string(pattern.name), Value(found[1], "INTEGER", literal=found[1]))
+        return scope.translation.ask(f"SELECT {text.sql}", Wanted.ROWS)[0][0]
+
+    return re.sub(r"\\(.?)", group, alias) or name
+
+
+def _unnested_struct(node: exp.Expr, scope: Scope) -> Value | None:
+    is_unnest = isinstance(node, exp.Unnest) or (isinstance(node, exp.Anonymous) and node.name.lower() == "unnest")
+    return value if is_unnest and len(node.expressions) == 1 and (value := scope.value(node.expressions[0])).kind == "STRUCT" else None
 
 
 def without_parentheses(node: exp.Expr) -> exp.Expr:
@@ -53,6 +100,8 @@ def _star(node: exp.Expr, scope: Scope) -> list[Column]:
     star, table = (node.this, node.table.lower()) if isinstance(node, exp.Column) else (node, "")
     columns = [each for each in scope.columns if (each.table.lower() == table if table else not each.is_hidden)]
     columns = [each._replace(is_hidden=False) for each in columns]
+    if isinstance(node, exp.Column) and (node.db or (not columns and matching(scope.columns, table))):
+        columns = list(starmap(Column, fields(scope.find_path([each.name for each in node.parts[:-1]]).value).items()))
     if not columns:
         raise UndefinedColumnError(f"{table and table + '.'}* matches no columns")
     changed: dict[Column, Column | None] = {}
@@ -73,8 +122,7 @@ def _star(node: exp.Expr, scope: Scope) -> list[Column]:
 
 def expanded(node: exp.Expr, scope: Scope) -> list[Column] | None:
     """Translate an expression once for each column of its COLUMNS(…); None if it has none."""
-    nodes = node.walk(prune=lambda each: isinstance(each, exp.Query))
-    calls = [each for each in nodes if isinstance(each, exp.Anonymous) and each.name.lower() == "columns"]
+    calls = _calls(node, "columns")
     if not calls:
         return None
     if len(calls[0].expressions) != 1 or any(each != calls[0] for each in calls):

@@ -9,7 +9,7 @@ from dsdb.sql.bind.duckdb_dialect.calls import condition, direction
 from dsdb.sql.bind.duckdb_dialect.outputs import expanded, outputs_of, without_parentheses
 from dsdb.sql.bind.duckdb_dialect.reshaping import described, reshaped, summarized
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, matching, only, renamed, select
-from dsdb.sql.bind.duckdb_dialect.sources import joined, source_of
+from dsdb.sql.bind.duckdb_dialect.sources import joined, sampled, source_of
 from dsdb.sql.bind.duckdb_dialect.values import NULL, SQL_CHARS_MAX, Has, Value, cast, common_type, listed, settled, unified
 from dsdb.sql.errors import InvalidColumnReferenceError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.duckdb_parser import construct_name, refusal
@@ -29,7 +29,7 @@ def translate_query(node: exp.Expr, outer: Scope) -> Query:
         source = scope.source(query)
         outputs = [each._replace(name=name) for each, name in zip(source.columns, query.names)]
         order = _order_clause(_order_keys(node, outputs, scope.inner(source.columns)), outputs)
-        query = select(outputs, f"FROM {source.sql}{order}{_limits(node, scope)}")
+        query = _limited(select(outputs, f"FROM {source.sql}{order}"), node, scope)
     if len(query.sql) > 4 * SQL_CHARS_MAX:
         raise StatementTooComplexError("the query is too complex for the duckdb dialect")
     return query._replace(sql=head + query.sql)
@@ -62,7 +62,7 @@ def with_clause(node: exp.Expr, scope: Scope) -> str:
 
 def _body(node: exp.Expr, scope: Scope) -> Query:
     match node:
-        case exp.Subquery() if not node.args.get("pivots"):
+        case exp.Subquery() if not node.args.get("pivots") and not node.args.get("sample"):
             return scope.query(node.this)
         case exp.SetOperation():
             return _set_operation(node, scope)
@@ -148,7 +148,7 @@ def where_clause(node: exp.Expr, scope: Scope, conditions: Sequence[str] = ()) -
 def _select(node: exp.Select, outer: Scope) -> Query:
     source = joined(node.args["from_"].this, node.args.get("joins") or (), outer) if node.args.get("from_") else Source("", ())
     if sample := node.args.get("sample"):
-        source = _sampled(source, sample, outer)
+        source = sampled(source, sample, outer)
     scope = outer.inner(source.columns)
     scope.windows = {each.name.lower(): each for each in node.args.get("windows") or ()}
     outputs = outputs_of(node.expressions, scope)
@@ -169,22 +169,8 @@ def _select(node: exp.Select, outer: Scope) -> Query:
         if on:
             window = f"PARTITION BY {listed([moved[each] for each in on])}{_order_clause(keys, ())}"
             clauses = f"FROM (SELECT *, row_number() OVER ({window}) AS place {clauses}) {rows.alias} WHERE place = 1"
-    return select(
-        outputs, clauses + _order_clause(keys, outputs) + _limits(node, outer), "SELECT DISTINCT" if distinct and not on else "SELECT"
-    )
-
-
-def _sampled(source: Source, sample: exp.Expr, scope: Scope) -> Source:
-    method, size, percent = sample.text("method").upper(), sample.text("size"), sample.text("percent")
-    if method == "RESERVOIR" and size.isdecimal():
-        choice = f"{where_clause(sample, scope, source.conditions)} ORDER BY random() LIMIT {size}"
-    elif method in ("SYSTEM", "BERNOULLI") and percent.replace(".", "", 1).isdecimal():
-        choice = where_clause(sample, scope, (*source.conditions, f"random() * 100 < {percent}"))
-    else:
-        raise refusal("this kind of sample")
-    scope.translation.volatile_calls += 1
-    rows = scope.source(select(source.columns, f"FROM {source.sql}{choice}"))
-    return Source(rows.sql, [old._replace(value=new.value) for old, new in zip(source.columns, rows.columns)])
+    query = select(outputs, clauses + _order_clause(keys, outputs), "SELECT DISTINCT" if distinct and not on else "SELECT")
+    return _limited(query, node, outer)
 
 
 def _group_clause(group: exp.Expr, outputs: Sequence[Column], scope: Scope, grouped: list[str]) -> str:
@@ -248,12 +234,17 @@ def _order_clause(keys: _Keys, outputs: Sequence[Column]) -> str:
     return " ORDER BY " + ", ".join([_reference(value, outputs) + way for value, way in keys]) if keys else ""
 
 
-def _limits(node: exp.Expr, scope: Scope) -> str:
-    sql = ""
+def _limited(query: Query, node: exp.Expr, scope: Scope) -> Query:
+    sql = query.sql
     for name in ("limit", "offset"):
         if clause := node.args.get(name):
             count = clause.args.get("count" if isinstance(clause, exp.Fetch) else "expression")
             if isinstance(count, exp.Var) and count.name.upper() == "ALL":
                 continue
-            sql += f" {name.upper()} {cast(scope.value(count), 'BIGINT').sql if count else 1}"
-    return sql
+            value = scope.value(count) if count else Value("1", "BIGINT")
+            if (options := clause.args.get("limit_options")) and options.args.get("percent"):
+                if scope.translation.volatile_calls:
+                    raise refusal("LIMIT with a percentage of volatile rows")
+                value = Value(f"(SELECT floor({cast(value, 'DOUBLE').sql} / 100 * count(*)) FROM ({query.sql}) counted)", "DOUBLE")
+            sql += f" {name.upper()} {cast(value, 'BIGINT').sql}"
+    return query._replace(sql=sql)

@@ -7,6 +7,7 @@ from itertools import product
 
 from sqlglot import exp
 
+from dsdb.sql.bind.duckdb_dialect.calls import aggregated
 from dsdb.sql.bind.duckdb_dialect.expressions import compared
 from dsdb.sql.bind.duckdb_dialect.outputs import outputs_of
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, Wanted, renamed, select
@@ -16,9 +17,10 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     NUMBERS,
     Value,
     cast,
-    filled,
+    exactly_typed,
+    is_plain,
     listed,
-    own_type,
+    native_name,
     settled,
     shown_type,
     string,
@@ -139,7 +141,7 @@ def described(node: exp.Expr, source: Source, scope: Scope) -> Query:
 
 
 def summarized(source: Source, scope: Scope) -> Query:
-    """Translate SUMMARIZE.  The distinct values and the quartiles are exact, where DuckDB estimates them."""
+    """Translate SUMMARIZE."""
     name = scope.translation.alias("summarized#")
     rows = select([Column(f"c{at}", each.value) for at, each in enumerate(source.columns)], f"FROM {source.sql}")
     summaries = [_summary(column, f"c{at}", name) for at, column in enumerate(source.columns)]
@@ -150,43 +152,29 @@ def _summary(column: Column, name: str, table: str) -> Query:
     type_, kind = column.value.type, column.value.kind
     if kind in ("JSON", "UUID") or not kind.isupper():
         name, type_ = f"{name}::text", "VARCHAR"
-    found = {"min": Value("min(x)", type_), "max": Value("max(x)", type_), "approx_unique": Value("count(DISTINCT x)", "BIGINT")}
+    values = Value("x", type_)
+    unique = aggregated("approx_count_distinct", values) if is_plain(type_) else Value("count(DISTINCT x)", "BIGINT")
+    found = {"min": Value("min(x)", type_), "max": Value("max(x)", type_), "approx_unique": unique}
     found |= dict.fromkeys(("avg", "std", "q25", "q50", "q75"), cast(NULL, "VARCHAR"))
-    rows = f"SELECT {name} AS x"
-    if kind in NUMBERS + MOMENTS:
-        rows += f", row_number() OVER (ORDER BY {name}) AS rank, count({name}) OVER () AS n"
-        found |= _distribution(column.value)
+    if kind in (*NUMBERS, *MOMENTS, "TIME"):
+        found |= _distribution(values)
     found["count"] = Value("count(*)", "BIGINT")
     found["null_percentage"] = cast(Value("((1 - count(x) / nullif(count(*), 0)::float8) * 100)", "DOUBLE"), "DECIMAL(9,2)")
-    inner, outputs = select(list(map(Column, found, found.values())), f"FROM ({rows} FROM {table}) ranked"), _heading(column)
+    inner, outputs = select(list(map(Column, found, found.values())), f"FROM (SELECT {name} AS x FROM {table}) one"), _heading(column)
     for key, value in found.items():
         own = Value(f"summary.{key}", value.type)
-        own = filled("{0}::text::float8", "DOUBLE", own) if own.type == "FLOAT" else own
         outputs.append(Column(key, own if key in ("approx_unique", "count", "null_percentage") else cast(own, "VARCHAR")))
     return select(outputs, f"FROM ({inner.sql}) summary")
 
 
 def _distribution(value: Value) -> dict[str, Value]:
-    type_ = "TIMESTAMP" if value.type == "DATE" else value.type
-    moment = f"'epoch'::{own_type(type_)} + ({{0}} || ' seconds')::interval"
+    found = {f"q{at}": aggregated("approx_quantile", value, Value("", "DECIMAL", literal=f"0.{at}")) for at in (25, 50, 75)}
     if value.kind in NUMBERS:
-        total = "sum(x::float8)" if type_ == "FLOAT" else "sum(x)::float8"
-        found = {"avg": Value(f"({total} / count(x))", "DOUBLE"), "std": Value("stddev(x::float8)", "DOUBLE")}
-    else:
-        found = {"avg": filled(moment, type_, Value("round(avg(extract(epoch FROM x)), 6)", "DECIMAL"))}
-    for percent in (25, 50, 75):
-        # The ranks between which DuckDB's t-digest interpolates while it is exact.
-        rank = f"least(greatest(n * 0.{percent}::float8 + 0.5, 1), n)"
-        low, high, part = (
-            f"min(x) FILTER (WHERE rank = floor({rank}))",
-            f"min(x) FILTER (WHERE rank = ceil({rank}))",
-            f"min({rank} - floor({rank}))",
-        )
-        if value.kind in NUMBERS:
-            between = cast(Value(f"({low} + (({high})::float8 - {low}) * {part})", "DOUBLE"), type_)
-        elif value.type == "DATE":
-            between = Value(f"(date 'epoch' + ({low} - date 'epoch' + ({high} - {low}) * {part})::int)", "DATE")
-        else:
-            between = Value(f"({low} + date_part('epoch', {high} - {low}) * {part} * interval '1 second')", type_)
-        found[f"q{percent}"] = between
-    return found
+        found["std"] = aggregated("stddev", value)
+    if value.type == "TIMESTAMPTZ":
+        return found | {"avg": Value(f"{native_name('avg')}(x)", value.type)}
+    return found | {
+        "avg": Value(f"{native_name('avg_text')}({exactly_typed(value).sql})", "VARCHAR")
+        if is_plain(value.type)
+        else aggregated("avg", value)
+    }

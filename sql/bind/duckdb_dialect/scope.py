@@ -7,7 +7,8 @@ from typing import NamedTuple, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.duckdb_dialect.values import Has, Value
+from dsdb.sql.bind.duckdb_dialect.nested import member, struct_of
+from dsdb.sql.bind.duckdb_dialect.values import Has, Value, string
 from dsdb.sql.errors import AmbiguousColumnError, UndefinedColumnError
 from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.names import quoted_name
@@ -75,10 +76,14 @@ class Translation:
     """Whether it is kept as a view or a prepared statement, and so must not depend on rows."""
     aliases: set[str] = field(default_factory=set)
     volatile_calls: int = 0
+    expansions: int = 0
+    """How many calls of macros it has."""
+    as_of: str = ""
+    """Its AS OF SYSTEM TIME, which also applies to the questions."""
 
     def ask(self, sql: str, wanted: Wanted = Wanted.COLUMNS) -> Answer:
         """Return the answer to a question.  Raises QuestionError."""
-        if (question := Question(sql, wanted)) not in self.answers:
+        if (question := Question(sql + self.as_of, wanted)) not in self.answers:
             raise QuestionError(question)
         return self.answers[question]
 
@@ -112,11 +117,21 @@ class Scope:
     """In PIVOT: the conditions for the rows of aggregates."""
     used: list[Column] = field(default_factory=list)
     """The columns that expressions have named."""
+    arguments: Mapping[str, Value] = field(default_factory=dict)
+    """In a macro: the values of its parameters, which hide columns."""
     depth: int = 0
 
     def inner(self, columns: Sequence[Column] = ()) -> "Scope":
         """Return a scope within this one."""
-        return Scope(self.translation, self, columns, tables=dict(self.tables), definitions=self.definitions, depth=self.depth + 1)
+        return Scope(
+            self.translation,
+            self,
+            columns,
+            tables=dict(self.tables),
+            definitions=self.definitions,
+            arguments=self.arguments,
+            depth=self.depth + 1,
+        )
 
     def alone(self, sql: str) -> str:
         """Return a query with the WITH that it needs to run by itself."""
@@ -132,6 +147,8 @@ class Scope:
 
     def find(self, name: str, table: str = "") -> Column:
         """Resolve a name: to a column, else to an alias, else in the outer scope.  Raises SqlErrors."""
+        if not table and name.lower() in self.arguments:
+            return Column(name, self.arguments[name.lower()])
         columns, outputs = matching(self.columns, name, table), [] if table else matching(self.outputs, name)
         if outputs and (not columns or (self.grouped is not None and columns[0].value.sql not in self.grouped)):
             if Has.VOLATILE in outputs[0].value.has:
@@ -141,6 +158,22 @@ class Scope:
             return self.outer.find(name, table)
         self.used.append(only(columns, f"{table}.{name}" if table else name))
         return self.used[-1]
+
+    def find_path(self, names: Sequence[str]) -> Column:
+        """Resolve names with dots: a column or the row of a table, and fields within it.  Raises SqlErrors."""
+        try:
+            column, rest = (self.find(names[1], names[0]), names[2:]) if names[1:] else (self.find(names[0]), names[1:])
+        except UndefinedColumnError as error:
+            if not names[1:] and (row := [each for each in self.columns if each.table.lower() == names[0].lower()]):
+                self.used += row
+                return Column(names[0], struct_of([each.name for each in row], [each.value for each in row]))
+            try:
+                column, rest = self.find(names[0]), names[1:]
+            except UndefinedColumnError:
+                raise error from None
+        for name in rest:
+            column = Column(name, member(column.value, string(name)))
+        return column
 
     def source(self, query: Query, table: str = "", names: Sequence[str] = ()) -> Source:
         """Return a query as a part of FROM.  names: new ones for its first columns."""

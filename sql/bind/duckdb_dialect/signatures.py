@@ -4,6 +4,7 @@ A line is `names (parameters) result = template`.  The first one that takes the 
 
     T, T[]    the common type of these arguments, and its list       I, N    an integer, a number; otherwise like T
     ANY       any type                                               INT     an integer, passed as dsdb's `integer`
+    P         like T, for a type that `is_plain`                     @name   DuckDB's own function; @ alone calls it with all arguments
 
 An aggregate has places for its clauses: {distinct}, {order}, and {over} for FILTER and OVER.  {known} is {over} without the rows that have
 a NULL argument.  A clause without a place is refused.
@@ -18,12 +19,19 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     NUMBERS,
     UNTYPED,
     Value,
+    as_item,
     cast,
     common_type,
+    exactly_typed,
     filled,
+    from_item,
     is_implicit,
+    is_nested,
+    is_plain,
     kind_of,
     list_of,
+    native_name,
+    object_type,
     own_type,
     settled,
 )
@@ -135,6 +143,52 @@ uuid uuidv4 gen_random_uuid () UUID = gen_random_uuid()
 current_schema current_database version () VARCHAR = {name}()::text
 current_setting (VARCHAR) VARCHAR = current_setting({0})
 nextval currval (VARCHAR) BIGINT = {name}({0})
+~ (I) T = ~ {0}
+<< (I I) T = @shift_left({0}, {1})
+>> (I I) T = @shift_right({0}, {1})
+bit_count (I) TINYINT = @
+bin (BIGINT) VARCHAR = @
+gamma lgamma (DOUBLE) DOUBLE = @
+hash (P) HUGEINT = @
+bar (DOUBLE DOUBLE DOUBLE) VARCHAR = @
+bar (DOUBLE DOUBLE DOUBLE DOUBLE) VARCHAR = @
+format_bytes (BIGINT) VARCHAR = @
+strip_accents nfc_normalize sha1 url_encode url_decode parse_filename regexp_escape (VARCHAR) VARCHAR = @
+length_grapheme (VARCHAR) BIGINT = @
+damerau_levenshtein hamming (VARCHAR VARCHAR) BIGINT = @
+jaro_similarity jaro_winkler_similarity jaccard (VARCHAR VARCHAR) DOUBLE = @
+encode (VARCHAR) BLOB = convert_to({0}, 'UTF8')
+decode (BLOB) VARCHAR = convert_from({0}, 'UTF8')
+base64 to_base64 (BLOB) VARCHAR = replace(encode({0}, 'base64'), chr(10), '')
+from_base64 (VARCHAR) BLOB = decode({0}, 'base64')
+glob regexp_matches regexp_full_match (VARCHAR VARCHAR) BOOLEAN = @
+regexp_matches regexp_full_match (VARCHAR VARCHAR VARCHAR) BOOLEAN = @
+regexp_extract (VARCHAR VARCHAR) VARCHAR = @
+regexp_extract (VARCHAR VARCHAR INT) VARCHAR = @
+regexp_extract_all (VARCHAR VARCHAR) VARCHAR[] = @
+regexp_extract_all (VARCHAR VARCHAR INT) VARCHAR[] = @
+regexp_replace (VARCHAR VARCHAR VARCHAR) VARCHAR = @
+regexp_replace (VARCHAR VARCHAR VARCHAR VARCHAR) VARCHAR = @
+regexp_split_to_array string_split_regex str_split_regex (VARCHAR VARCHAR) VARCHAR[] = @regexp_split_to_array({0}, {1})
+strftime (TIMESTAMP VARCHAR) VARCHAR = @
+julian (TIMESTAMP) DOUBLE = @
+time_bucket (INTERVAL DATE DATE) DATE = @
+time_bucket (INTERVAL DATE INTERVAL) DATE = @
+time_bucket (INTERVAL TIMESTAMP TIMESTAMP) TIMESTAMP = @
+time_bucket (INTERVAL TIMESTAMP INTERVAL) TIMESTAMP = @
+list_distinct array_distinct (T[]) T[] = @list_distinct({0})
+list_intersect array_intersect (T[] T[]) T[] = @list_intersect({0}, {1})
+list_grade_up (T[]) BIGINT[] = @
+array_pop_back (T[]) T[] = {0}[: cardinality({0}) - 1]
+array_pop_front (T[]) T[] = {0}[2 :]
+list_cosine_similarity list_cosine_distance list_distance list_inner_product (DOUBLE[] DOUBLE[]) DOUBLE = @
+list_dot_product (DOUBLE[] DOUBLE[]) DOUBLE = @list_inner_product({0}, {1})
+json json_structure (JSON) JSON = @
+json_pretty (JSON) VARCHAR = @
+json_valid (VARCHAR) BOOLEAN = @
+json_valid (JSON) BOOLEAN = @
+json_contains (JSON JSON) BOOLEAN = @
+json_merge_patch (JSON JSON) JSON = @
 has_table_privilege (VARCHAR VARCHAR) BOOLEAN = has_table_privilege({0}, {1})
 """
 )
@@ -162,10 +216,11 @@ string_agg group_concat listagg (VARCHAR VARCHAR) VARCHAR = string_agg({distinct
 first arbitrary (T) T = (array_agg({0}{order}){over})[1]
 last (T) T = (array_agg({0}{order}){over})[(count(*){over})::int]
 any_value (T) T = (array_agg({0}{order}){known})[1]
-arg_min argmin min_by (T ANY) T = (array_agg({0} ORDER BY {1}){known})[1]
-arg_max argmax max_by (T ANY) T = (array_agg({0} ORDER BY {1} DESC){known})[1]
+arg_min argmin min_by (T ANY) T = @arg_min({0}, {1}{order}){over}
+arg_max argmax max_by (T ANY) T = @arg_max({0}, {1}{order}){over}
 arg_min argmin min_by (T ANY INT) T[] = (array_agg({0} ORDER BY {1}){known})[1:{2}]
 arg_max argmax max_by (T ANY INT) T[] = (array_agg({0} ORDER BY {1} DESC){known})[1:{2}]
+mode (P) T = @mode({0}{order}){over}
 mode (T) T = mode() WITHIN GROUP (ORDER BY {0}){over}
 row_number rank dense_rank () BIGINT = {name}(){over}
 percent_rank cume_dist () DOUBLE = {name}(){over}
@@ -173,15 +228,29 @@ ntile (INT) BIGINT = ntile({0}){over}
 lag lead first_value last_value (T) T = {name}({0}){over}
 lag lead nth_value (T INT) T = {name}({0}, {1}){over}
 lag lead (T INT T) T = {name}({0}, {1}, {2}){over}
-first_value/ignore_nulls (T) T = (array_agg({0}){known})[1]
-last_value/ignore_nulls (T) T = (array_agg({0}){known})[(count(*){known})::int]
+first_value/ignore_nulls last_value/ignore_nulls (T) T = @{over}
+lag/ignore_nulls lead/ignore_nulls (T) T = @{name}({0}, 1){over}
+lag/ignore_nulls lead/ignore_nulls nth_value/ignore_nulls (T INT) T = @{over}
+count/distinct (P) BIGINT = @count_distinct({0}){over}
+approx_count_distinct (P) BIGINT = @{over}
+entropy (P) DOUBLE = @{over}
+histogram (P) MAP = @{over}
+product skewness kurtosis kurtosis_pop sem fsum favg (DOUBLE) DOUBLE = @{over}
+avg mean (INTERVAL) INTERVAL = @avg({0}){over}
+mad (I) DOUBLE = @mad({0}::float8){over}
+mad (N) T = @{over}
+regr_sxx regr_syy regr_sxy (DOUBLE DOUBLE) DOUBLE = {name}({0}, {1}){over}
+regr_count (DOUBLE DOUBLE) BIGINT = count(*){known}
+weighted_avg wavg (DOUBLE DOUBLE) DOUBLE = (sum({0} * {1}){over}) / sum({1}){known}
 """
 _CONSTANTS = {
     "spaces": "'" + "".join(map(chr, (0x20, 0xA0, 0x1680, *range(0x2000, 0x200B), 0x202F, 0x205F, 0x3000))) + "'",
     # DuckDB reverses clusters of characters.  These may be part of one.
     "joining": r"[^\u0001-\u000c\u000e-\u02ff\u0370-\u0482\u1e00-\u1fff\u2010-\u20cf\u4e00-\u9fff]",
 }
-_GENERIC = ("T", "I", "N")
+_COMPARING = re.compile(r"array_position|array_sort|&&|@>|DISTINCT|ORDER BY \{0\}|^min|^max")
+"""Finds the templates that compare their generic arguments, which is wrong for the JSON of nested values."""
+_GENERIC = ("T", "I", "N", "P")
 
 
 class Signature(NamedTuple):
@@ -195,6 +264,8 @@ class Signature(NamedTuple):
 def _read(table: str) -> dict[str, list[Signature]]:
     found: dict[str, list[Signature]] = {}
     for names, parameters, result, template in re.findall(r"(.+?) \((.*?)\) (\S+) = (.+)", table.replace("\n    ", " ")):
+        arguments = ", ".join([f"{{{at}}}" for at in range(len(parameters.split()))])
+        template = re.sub(r"^@(?=$|\{over)", f"@{{name}}({arguments})", template)
         for name in names.split():
             found.setdefault(name, []).append(Signature(tuple(parameters.split()), result, template))
     return found
@@ -206,6 +277,10 @@ SCALARS, AGGREGATES = _read(_SCALARS), _read(_AGGREGATES)
 def _takes(parameter: str, value: Value) -> bool:
     if parameter == "T[]":
         return value.kind == "LIST"
+    if parameter == "P":
+        return is_plain(value.type)
+    if parameter == "DOUBLE[]" and value.type == "FLOAT[]":
+        return False  # DuckDB has an overload that computes in FLOAT
     if parameter in ("I", "INT", "N"):
         return value.kind in (NUMBERS if parameter == "N" else INTEGERS) or (value.type in UNTYPED and value.literal is None)
     return parameter in ("T", "ANY") or is_implicit(value.type, parameter)
@@ -220,14 +295,23 @@ def resolve(name: str, arguments: Sequence[Value]) -> tuple[str, str, list[Value
         common = common_type(
             [value.type[:-2] if wanted == "T[]" else value.type for wanted, value in pairs if wanted in (*_GENERIC, "T[]")]
         )
-        types = {**dict.fromkeys(_GENERIC, common), "INT": "INTEGER"}
-        if "T[]" in (*parameters, result) or "array_agg" in template:
-            types["T[]"] = list_of(common)
+        types = {**dict.fromkeys(_GENERIC, common), "INT": "INTEGER", "T[]": list_of(common)}
+        types["MAP"] = object_type("MAP", {"key": common, "value": "BIGINT"})
         converted = [settled(value) if wanted in ("ANY", "DECIMAL") else cast(value, types.get(wanted, wanted)) for wanted, value in pairs]
-        if result in ("TINYINT", "BIGINT"):
-            template = f"CAST({template} AS {own_type(result)})"
         type_ = re.sub(r"\(.*,", "(38,", arguments[0].type) if result == "DECIMAL" else types.get(result, result)
-        return template.replace("{name}", name), type_, converted
+        template = re.sub(r"@(\w+)", lambda found: native_name(found[1]), written := template.replace("{name}", name.partition("/")[0]))
+        is_native, has_items = template != written, "T[]" in parameters or "array_agg" in template
+        if is_native and "T" not in parameters and (not is_plain(common) or (common == "TIMESTAMPTZ" and result in ("T[]", "MAP"))):
+            break
+        if (is_nested(common) or (has_items and kind_of(common) == "LIST")) and _COMPARING.search(template):
+            break
+        if is_native or result in ("TINYINT", "BIGINT"):
+            template = f"CAST({template} AS {own_type(type_)})"
+        if has_items:
+            converted = [as_item(value) if wanted == "T" else value for wanted, value in zip(parameters, converted)]
+            if result == "T" and kind_of(common) == "LIST":
+                template = from_item(Value("<item>", common)).sql.replace("{}", "{{}}").replace("<item>", f"({template})")
+        return template, type_, list(map(exactly_typed, converted)) if is_native else converted
     raise refusal(f"{name.replace('/', ' with ')}({', '.join([kind_of(settled(each).type) for each in arguments])})")
 
 

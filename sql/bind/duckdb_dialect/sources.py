@@ -4,9 +4,10 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.duckdb_dialect.calls import condition, own_call
+from dsdb.sql.bind.duckdb_dialect.calls import condition, is_translated, own_call
 from dsdb.sql.bind.duckdb_dialect.expressions import COMPARISONS, compared
 from dsdb.sql.bind.duckdb_dialect.functions import called, series
+from dsdb.sql.bind.duckdb_dialect.macros import expanded_macro
 from dsdb.sql.bind.duckdb_dialect.outputs import without_parentheses
 from dsdb.sql.bind.duckdb_dialect.reshaping import reshaped
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, matching, only, select
@@ -49,20 +50,44 @@ def source_of(node: exp.Expr, scope: Scope) -> Source:
         known = None if node.db else scope.tables.get(node.name.lower())
         source = scope.aliased(known or relation(table_name(node), scope), alias or node.name, names)
     else:
-        source = scope.source(scope.query(node.this if node.args.get("pivots") else node), alias, names)
+        is_wrapped = isinstance(node, exp.Subquery) and (node.args.get("pivots") or node.args.get("sample"))
+        source = scope.source(scope.query(node.this if is_wrapped else node), alias, names)
+    if isinstance(node, exp.Table | exp.Subquery) and (sample := node.args.get("sample")):
+        if node.args.get("pivots"):
+            raise refusal("TABLESAMPLE with PIVOT")
+        source = sampled(source, sample, scope)
     for pivot in node.args.get("pivots") or ():
         source = scope.source(reshaped(pivot, source, scope), pivot.alias, pivot.alias_column_names)
     return source
 
 
+def sampled(source: Source, sample: exp.Expr, scope: Scope) -> Source:
+    """Translate USING SAMPLE or TABLESAMPLE."""
+    method, size, percent = sample.text("method").upper(), sample.text("size"), sample.text("percent")
+    if method == "RESERVOIR" and size.isdecimal():
+        choice = f"TRUE ORDER BY random() LIMIT {size}"
+    elif method in ("SYSTEM", "BERNOULLI") and percent.replace(".", "", 1).isdecimal():
+        choice = f"random() * 100 < {percent}"
+    else:
+        raise refusal("this kind of sample")
+    scope.translation.volatile_calls += 1
+    rows = scope.source(select(source.columns, f"FROM {source.sql} WHERE {' AND '.join([*source.conditions, choice])}"))
+    return Source(rows.sql, [old._replace(value=new.value) for old, new in zip(source.columns, rows.columns)])
+
+
 def _function(node: exp.Expr, alias: str, names: Sequence[str], scope: Scope, *, is_numbered: bool) -> Source:
-    name, values = "unnest" if isinstance(node, exp.Unnest) else node.name.lower(), list(map(scope.value, node.expressions))
+    name = "unnest" if isinstance(node, exp.Unnest) else node.name.lower()
+    if not is_translated(name) and not is_numbered and (macro := expanded_macro(name, node.expressions, scope, is_table=True)):
+        return scope.source(macro[1].query(macro[0]), alias or name, names)
+    values = list(map(scope.value, node.expressions))
     if offset := node.args.get("offset"):
         is_numbered, names = True, [*names, offset.name] if isinstance(offset, exp.Identifier) else names
     sql = f"{quoted_name(name)}({listed(values)})"
     if name in ("range", "generate_series", "unnest"):
         sql, type_ = (sql, called(name, *values).type) if name == "unnest" else series(name, values)
         own, types = [alias or name], [type_]
+        if type_.endswith("[]"):
+            raise refusal("unnest of a list of lists in FROM")
     else:
         found = relation(own_call(name, values), scope)
         own, types = list(found.names), list(found.types)

@@ -5,7 +5,11 @@ from collections.abc import Mapping, Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.duckdb_dialect.calls import is_translated
+from dsdb.sql.bind.duckdb_dialect.definitions import adapted, schema_of_new_table
 from dsdb.sql.bind.duckdb_dialect.expressions import translate_value
+from dsdb.sql.bind.duckdb_dialect.macros import assignment, function_name, parse_macro
+from dsdb.sql.bind.duckdb_dialect.nested import check_result
 from dsdb.sql.bind.duckdb_dialect.outputs import outputs_of
 from dsdb.sql.bind.duckdb_dialect.queries import converted, translate_query, where_clause, with_clause
 from dsdb.sql.bind.duckdb_dialect.scope import Answer, Column, Question, Scope, Source, Translation, Wanted, matching, only, renamed, select
@@ -13,47 +17,91 @@ from dsdb.sql.bind.duckdb_dialect.sources import relation, source_of, table_name
 from dsdb.sql.bind.duckdb_dialect.values import cast
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.duckdb_parser import parse_duckdb, refusal
-from dsdb.sql.text.dialects import REPLACED_TABLE, head_of, with_numbered_parameters
+from dsdb.sql.text.dialects import COMMANDS, REPLACED_TABLE, constant_insert_head, head_of, with_numbered_parameters
 from dsdb.sql.text.names import quoted_name, quoted_text
-from dsdb.sql.text.scanner import masked, unquoted, written
+from dsdb.sql.text.scanner import masked, substituted, unquoted, written
 
 TEXT_CHARS_MAX = 256 << 10
+
+_AS_OF = re.compile(r"\bas\s+of\s+system\s+time\s+(?:'#*'|[\d.]+|\w+\(\))", re.IGNORECASE)
+_EXPLAINED = re.compile(r"\s*explain\s*\(\s*translation\s*\)", re.IGNORECASE)
+_TABLES = """SELECT relname::text AS name FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'v', 'm') AND pg_table_is_visible(oid)
+    AND relnamespace <> 'pg_catalog'::regnamespace ORDER BY 1"""
+_TABLE_INFO = """SELECT (row_number() OVER () - 1)::int AS cid, column_name AS name, column_type AS type, "null" = 'NO' AS "notnull",
+    "default" AS dflt_value, coalesce("key" = 'PRI', false) AS pk FROM (DESCRIBE {}) ORDER BY cid"""
 
 
 class Translator:
     """Translates one statement.  parameters: their types in the dialect."""
 
     def __init__(self, text: str, parameters: Sequence[str]) -> None:
-        if len(text) > TEXT_CHARS_MAX:
-            raise ProgramLimitError(f"a statement in the duckdb dialect has at most {TEXT_CHARS_MAX} characters")
         self._text, self._parameters = text, parameters
         self._tree: exp.Expr | None = None
 
     def translate(self, answers: Mapping[Question, Answer]) -> list[str]:
         """Return the statements that do its work in one transaction.  Raises SqlErrors, QuestionError."""
+        try:
+            return self._steps(Translation(self._parameters, answers, translate_query, translate_value, is_stored=False))
+        except RecursionError:
+            raise StatementTooComplexError("the statement is nested too deeply") from None
+
+    def _steps(self, translation: Translation) -> list[str]:
         text, count = with_numbered_parameters(self._text)
-        translation = Translation(self._parameters, answers, translate_query, translate_value, is_stored=False)
+        words, later = masked(text), list[str]()
+        if length := len(constant_insert_head(words)):
+            return [adapted(text[:length], translation)[0] + text[length:]]
+        if len(text) > TEXT_CHARS_MAX:
+            raise ProgramLimitError(f"a statement in the duckdb dialect has at most {TEXT_CHARS_MAX} characters")
+        for name, pattern in COMMANDS.items():
+            if command := pattern.match(words):
+                return [_command(name, {part: written(text, command, part) for part in command.groupdict()}, Scope(translation))]
         if head := head_of(text):
-            is_prepare, kind = text.lower().startswith("prepare"), (head["kind"] or "").lower()
-            translation.is_stored = is_prepare or kind == "view"
-            if is_prepare:
-                nulls = re.sub(r"(^|,)(?!\s*\d)", r"\1 NULL::", written(text, head, "types"))
-                declared = translation.ask(f"SELECT {nulls}") if head["types"] else ()
-                translation.parameters = [type_ for _, type_ in declared] + ["UNKNOWN"] * count
-            try:
-                self._tree = self._tree or parse_duckdb(text[head.end() :])
-                text = f"{text[: head.end()]} {_statement(self._tree, Scope(translation), needs_unique_names=bool(kind))}".strip()
-            except RecursionError:
-                raise StatementTooComplexError("the statement is nested too deeply") from None
-        return _replacing(text, found, translation) if (found := REPLACED_TABLE.match(masked(text))) else [text]
+            text = self._with_query(text, head, count, translation)
+        else:
+            text, *later = adapted(text, translation)
+        if explained := _EXPLAINED.match(text):
+            return [f"SELECT {quoted_text(text[explained.end() :].strip())} AS translation"]
+        return (_replacing(text, found, translation) if (found := REPLACED_TABLE.match(masked(text))) else [text]) + later
+
+    def _with_query(self, text: str, head: re.Match[str], parameters: int, translation: Translation) -> str:
+        is_prepare, kind, body = text.lower().startswith("prepare"), (head["kind"] or "").lower(), text[head.end() :]
+        translation.is_stored = is_prepare or kind == "view"
+        if is_prepare:
+            nulls = re.sub(r"(^|,)(?!\s*\d)", r"\1 NULL::", written(text, head, "types"))
+            declared = translation.ask(f"SELECT {nulls}") if head["types"] else ()
+            translation.parameters = [type_ for _, type_ in declared] + ["UNKNOWN"] * parameters
+        times = {f" {written(body, found)}" for found in _AS_OF.finditer(masked(body))}
+        if len(times) > 1:
+            raise refusal("AS OF SYSTEM TIME with different times")
+        translation.as_of = "".join(times)
+        self._tree = self._tree or parse_duckdb(substituted(_AS_OF, body, lambda _: " "))
+        return f"{text[: head.end()]} {_statement(self._tree, Scope(translation), is_relation=bool(kind))}{translation.as_of}".strip()
+
+
+def _command(command: str, parts: Mapping[str, str], scope: Scope) -> str:
+    """Translate one of COMMANDS.  parts: the groups of its pattern."""
+    name = parts.get("name", "").lower()
+    function = quoted_name(function_name(name))
+    match command:
+        case "show tables":
+            return _TABLES
+        case "table info":
+            return scope.query(parse_duckdb(_TABLE_INFO.format(name))).sql
+        case "create macro":
+            if parts["temporary"] or is_translated(name):
+                raise refusal("a temporary macro, or one with the name of a built-in function,")
+            parse_macro(parts["rest"])
+            body = quoted_text(f"SELECT {quoted_text(parts['rest'])}")
+            return f"CREATE {parts['replace']}FUNCTION {function}() RETURNS text LANGUAGE sql STABLE AS {body}"
+        case "drop macro":
+            return f"DROP FUNCTION {parts['if']}{function}()"
+    return assignment(name, scope.value(parse_duckdb(f"SELECT ({parts.get('rest', 'NULL')}\n)").expressions[0]), scope)
 
 
 def _replacing(text: str, found: re.Match[str], translation: Translation) -> list[str]:
     """Translate CREATE OR REPLACE TABLE.  It must not drop a table that is merely further down the search path."""
     schema, name, rest = written(text, found, "schema"), written(text, found, "name"), text[found.end() :]
-    if not schema:
-        [(current,)] = translation.ask("SELECT coalesce(current_schema()::text, 'public')", Wanted.ROWS)
-        schema = "pg_temp." if found["temporary"] else f"{quoted_name(current)}."
+    schema = schema or schema_of_new_table(translation, is_temporary=bool(found["temporary"]))
     create, drop = f"CREATE {found['temporary'] or ''}TABLE {schema}", f"DROP TABLE IF EXISTS {schema}{name}"
     if head_of(text) is None:
         return [drop, f"{create}{name}{rest}"]
@@ -62,11 +110,13 @@ def _replacing(text: str, found: re.Match[str], translation: Translation) -> lis
     return [f"{create}{new}{rest}", drop, f"ALTER TABLE {schema}{new} RENAME TO {name}"]
 
 
-def _statement(node: exp.Expr, scope: Scope, *, needs_unique_names: bool) -> str:
+def _statement(node: exp.Expr, scope: Scope, *, is_relation: bool) -> str:
     if isinstance(node, exp.Insert | exp.Update | exp.Delete):
         return with_clause(node, scope) + _write(node, scope)
     query = scope.query(node)
-    if needs_unique_names and renamed(query.names) != list(query.names):
+    for type_ in query.types:
+        check_result(type_, is_stored=is_relation)
+    if is_relation and renamed(query.names) != list(query.names):
         source = scope.source(query)
         query = select(source.columns, f"FROM {source.sql}")
     return query.sql
@@ -90,8 +140,10 @@ def _write(node: exp.Expr, outer: Scope) -> str:
         sql = f"UPDATE {target.sql} SET {_assignments(node, target, scope)}{tables and ' FROM '}{tables}{where_clause(node, scope)}"
     else:
         sql = f"DELETE FROM {target.sql}{tables and ' USING '}{tables}{where_clause(node, scope)}"
-    returning = node.args.get("returning")
-    return sql + (select(outputs_of(returning.expressions, outer.inner(target.columns)), "", " RETURNING").sql if returning else "")
+    outputs = outputs_of(returning.expressions, outer.inner(target.columns)) if (returning := node.args.get("returning")) else []
+    for output in outputs:
+        check_result(output.value.type, is_stored=False)
+    return sql + (select(outputs, "", " RETURNING").sql if outputs else "")
 
 
 def _column(target: Source, name: str) -> Column:

@@ -2,16 +2,19 @@
 
 A type is DuckDB's name for it, in upper case.  Types that DuckDB lacks have dsdb's name, in lower case, and few operations.
 `DECIMAL(*,2)` has an unknown precision.  `UNKNOWN` is a string or a parameter that takes its type from its context.
+`STRUCT({"a": "INTEGER"})` and `MAP({"key": …, "value": …})` have the types of their parts as JSON.
 """
 
 import enum
+import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import reduce
 from operator import or_
 from typing import NamedTuple
 
 from dsdb.sql.errors import StatementTooComplexError
+from dsdb.sql.functions.duckdb_builtins import PREFIX
 from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.sql_type import SqlType
@@ -105,6 +108,30 @@ def string(text: str) -> Value:
     return Value(quoted_text(text), "UNKNOWN", literal=text)
 
 
+def constant(value: Value, what: str) -> str:
+    """Return the text of a literal.  Raises FeatureNotSupportedError."""
+    if value.literal is None:
+        raise refusal(f"{what} that is not a literal")
+    return value.literal
+
+
+def object_type(kind: str, fields: Mapping[str, str]) -> str:
+    """Return the type of a STRUCT or a MAP.  Raises StatementTooComplexError."""
+    if len(text := json.dumps(fields)) > SQL_CHARS_MAX:
+        raise StatementTooComplexError("a struct is nested too deeply")
+    return f"{kind}({text})"
+
+
+def fields_of(type_: str) -> dict[str, str]:
+    """Return the parts of an `object_type`."""
+    return dict(json.loads(type_.partition("(")[2][:-1]))
+
+
+def is_nested(type_: str) -> bool:
+    """Tell whether dsdb holds the values of a type, or the items of its lists, as JSON."""
+    return type_.startswith(("STRUCT(", "MAP(")) or type_.endswith("[][]")
+
+
 def kind_of(type_: str) -> str:
     """Return a type without parameters."""
     return "LIST" if type_.endswith("[]") else type_.partition("(")[0]
@@ -130,6 +157,8 @@ def duckdb_type(type_: SqlType) -> str:
 
 def own_type(type_: str) -> str:
     """Return the name of a type in dsdb's SQL."""
+    if is_nested(type_):
+        return "json[]" if kind_of(type_) == "LIST" else "json"
     if type_.endswith("[]"):
         return own_type(type_[:-2]) + "[]"
     return type_[5:-1] if kind_of(type_) == "enum" else _STAND_INS.get(type_) or _OWN_NAMES.get(type_) or type_.replace("(*", "(38")
@@ -137,8 +166,8 @@ def own_type(type_: str) -> str:
 
 def shown_type(type_: str) -> str:
     """Return a type as DESCRIBE shows it.  Raises FeatureNotSupportedError."""
-    if "*" in type_ or type_.startswith("NULL"):
-        raise refusal("naming the type of NULL or of a computed DECIMAL without a cast")
+    if "*" in type_ or type_.startswith(("NULL", "STRUCT", "MAP")):
+        raise refusal("naming the type of NULL, of a struct, of a map or of a computed DECIMAL without a cast")
     return type_.replace("TIMESTAMPTZ", "TIMESTAMP WITH TIME ZONE") if type_.isupper() else own_type(type_)
 
 
@@ -159,6 +188,62 @@ def filled(template: str, type_: str, *operands: Value, **clauses: str) -> Value
 def listed(values: Iterable[Value]) -> str:
     """Return expressions with commas between them."""
     return ", ".join([each.sql for each in values])
+
+
+def is_plain(type_: str) -> bool:
+    """Tell whether DuckDB's own functions can take a type, because dsdb gives it to DuckDB as what it is."""
+    return type_ != "DECIMAL" and kind_of(type_) in (*NUMBERS, *MOMENTS, *UNTYPED, "VARCHAR", "BOOLEAN", "TIME", "INTERVAL", "UUID", "JSON")
+
+
+def exactly_typed(value: Value) -> Value:
+    """Cast a number whose type in dsdb may be another than its type in the dialect."""
+    if value.kind == "HUGEINT":
+        return _plain(value, "BIGINT")
+    return _plain(value, value.type) if value.kind in NUMBERS else value
+
+
+def native_name(name: str) -> str:
+    """Return dsdb's name for one of DuckDB's own functions."""
+    return f'"{PREFIX}{name.upper()}"'
+
+
+def native(name: str, type_: str, *values: Value) -> Value:
+    """Call one of DuckDB's own scalar functions."""
+    return _plain(combined(f"{native_name(name)}({listed(map(exactly_typed, values))})", type_, values), type_)
+
+
+def packed(value: Value) -> Value:
+    """Convert a value to the JSON that holds it within a nested one."""
+    if value.type == "DOUBLE[]":
+        value = mapped(value, packed(item_of(value)))
+    # A whole float needs its point.
+    return _plain(_to_text(value), "JSON") if value.type == "DOUBLE" else filled("to_json({0})", "JSON", value)
+
+
+def unpacked(value: Value, type_: str) -> Value:
+    """Undo `packed`."""
+    if type_.removesuffix("[]") in ("JSON", "jsonb"):
+        raise refusal("JSON within a struct, a map or a list of lists")
+    if kind_of(type_) == "LIST":
+        return native("json_texts", type_, unpacked(value, "VARCHAR"), string("$[*]"))
+    return _plain(filled("{0} #>> '{{}}'", "VARCHAR", value), type_)
+
+
+def as_item(value: Value) -> Value:
+    """Convert a value to what an array holds for it."""
+    return packed(value) if value.kind == "LIST" else value
+
+
+def from_item(item: Value) -> Value:
+    """Undo `as_item`.  item: has the type of the result."""
+    return unpacked(item, item.type) if item.kind == "LIST" else item
+
+
+def item_of(items: Value, alias: str = "items") -> Value:
+    """Return the column `item` of an unnested list.  Raises FeatureNotSupportedError."""
+    if items.kind != "LIST":
+        raise refusal(f"{items.type} in the place of a list")
+    return from_item(Value(f"{alias}.item", items.type[:-2]))
 
 
 def is_implicit(source: str, target: str) -> bool:
@@ -198,6 +283,8 @@ def unified(values: Sequence[Value]) -> list[Value]:
 
 def comparable(values: Sequence[Value]) -> Sequence[Value]:
     """Do the same for a comparison.  Exact numbers need no cast, which would hide a column from its indexes."""
+    if any(is_nested(each.type) for each in values):
+        raise refusal("comparing structs, maps or lists of lists")
     if any(each.type in INTEGERS for each in values):
         values = [cast(each, "INTEGER") if each.type == "BOOLEAN" else each for each in values]
     return values if all(each.kind in EXACT for each in values) else unified(values)
@@ -215,6 +302,10 @@ def cast(value: Value, target: str) -> Value:
         return Value(f"CAST(NULL AS {own_type(target)})", target, value.has) if value.sql == "NULL" else _through_text(value, target)
     if value.type == target:
         return value
+    if (is_nested(value.type) or is_nested(target)) and value.type != "NULL[]":
+        if not given == wanted == "LIST":
+            raise refusal(f"a cast from {value.type} to {target}")
+        return mapped(value, cast(item_of(value), target[:-2]))
     if given == "UNKNOWN" and value.is_argument and wanted in EXACT:
         # EXECUTE would round its argument, whereas DuckDB would compute in the argument's type.
         template = "CASE WHEN {0}::numeric = {0}::numeric::{type} THEN '' ELSE 'declare a type in PREPARE for ' END || {0}::numeric"
@@ -223,6 +314,10 @@ def cast(value: Value, target: str) -> Value:
         return _plain(value, target)._replace(literal=value.literal)
     if wanted == "VARCHAR":
         return _to_text(value)
+    if given == "JSON" and wanted in ("BOOLEAN", "DOUBLE"):
+        return _from_text(unpacked(value, "VARCHAR"), target)
+    if given == "JSON" and wanted in INTEGERS:
+        return unpacked(value, target)
     if given in ("UNKNOWN", "VARCHAR"):
         return _from_text(value, target)
     if given == "DOUBLE" and wanted == "DECIMAL" and (scale := scale_of(target)) is not None:
@@ -240,7 +335,7 @@ def cast(value: Value, target: str) -> Value:
     if is_number or (given in MOMENTS and wanted in MOMENTS) or (given, wanted) == ("TIMESTAMP", "TIME") or is_implicit(value.type, target):
         return _plain(value, target)
     if given == wanted == "LIST":
-        return mapped(value, cast(Value("items.item", value.type[:-2]), target[:-2]))
+        return mapped(value, cast(item_of(value), target[:-2]))
     raise refusal(f"a cast from {value.type} to {target}")
 
 
@@ -248,13 +343,11 @@ def mapped(items: Value, result: Value, alias: str = "items", condition: Value |
     """Return the list of an expression over the column `item` of each item that meets a condition."""
     rows = "SELECT {1} FROM unnest({0}) WITH ORDINALITY {alias}(item, place) WHERE {2} ORDER BY {alias}.place"
     template = f"CASE WHEN {{0}} IS NOT NULL THEN ARRAY({rows}) END"
-    return filled(template, list_of(result.type), items, result, condition or Value("TRUE", "BOOLEAN"), alias=alias)
+    return filled(template, list_of(result.type), items, as_item(result), condition or Value("TRUE", "BOOLEAN"), alias=alias)
 
 
 def list_of(item: str) -> str:
-    """Return the type of a list.  Raises FeatureNotSupportedError."""
-    if kind_of(item) == "LIST":
-        raise refusal("a list of lists")
+    """Return the type of a list."""
     return item + "[]"
 
 
@@ -275,10 +368,12 @@ def _to_text(value: Value) -> Value:
         # JSON has the ISO format under every DateStyle.
         return filled("regexp_replace(replace(to_json({0}) #>> '{{}}', 'T', ' '), '([+-]..):00$', '\\1')", "VARCHAR", value)
     if value.kind == "LIST":
-        item = filled(_ITEM_TEXT, "VARCHAR", cast(Value("items.item", value.type[:-2]), "VARCHAR"))
+        item = filled(_ITEM_TEXT, "VARCHAR", cast(item_of(value), "VARCHAR"))
         return filled("'[' || array_to_string({0}, ', ', 'NULL') || ']'", "VARCHAR", mapped(value, item))
     if value.kind in (*EXACT, "BOOLEAN", "TIME", "UUID", "JSON") or not value.kind.isupper():
         return _plain(_plain(value, value.type) if value.kind == "DECIMAL" else value, "VARCHAR")
+    if value.kind in ("FLOAT", "INTERVAL"):
+        return native("text", "VARCHAR", value)
     raise refusal(f"a cast from {value.type} to VARCHAR")
 
 
