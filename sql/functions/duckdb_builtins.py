@@ -7,7 +7,7 @@ Views and dumps have these names, so a name never changes its meaning.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import cache, partial
+from functools import partial
 from typing import Any
 
 from dsdb.large_imports import deferrable_imports
@@ -21,17 +21,21 @@ from dsdb.storage.arrays import ShapedArray
 with deferrable_imports():
     import duckdb
 
+    from dsdb.sql.parse.duckdb_parser import empty_database
+
 PREFIX = "DUCKDB_"
 
 _SCALARS = {
     "(each...) -> text": """bar bin format_bytes strip_accents nfc_normalize sha1 url_encode url_decode parse_filename regexp_escape text
         regexp_extract regexp_replace strftime strptime try_strptime round_even hash json json_extract json_extract_string json_type
-        json_structure json_merge_patch json_pretty to_json time_bucket""",
+        json_structure json_merge_patch json_pretty to_json time_bucket to_base divide multiply interval""",
     "(text, each...) -> text": "format printf",
     "(each...) -> text[]": "regexp_extract_all regexp_split_to_array json_keys json_items json_texts",
     "(each...) -> int8": "bit_count damerau_levenshtein hamming length_grapheme json_array_length shift_left shift_right",
-    "(each...) -> float8": "jaro_similarity jaro_winkler_similarity jaccard gamma lgamma julian",
+    "(each...) -> float8": "jaro_similarity jaro_winkler_similarity jaccard gamma lgamma julian mod round",
     "(each...) -> bool": "glob regexp_matches regexp_full_match json_valid json_exists json_contains",
+    "(text) -> text[]": "list_of_text",
+    "(text) -> bytea": "blob",
     "(anyarray) -> text[]": "list_distinct list_grade_up",
     "(anyarray, anyarray) -> text[]": "list_intersect",
     "(anyarray, anyarray) -> float8": "list_cosine_similarity list_cosine_distance list_distance list_inner_product",
@@ -40,7 +44,7 @@ _AGGREGATES = {
     "(each) -> float8": "product skewness kurtosis kurtosis_pop entropy sem fsum favg",
     "(each) -> int8": "approx_count_distinct count_distinct",
     "(each) -> text": "histogram avg_text",
-    "(any) -> any": "mad mode avg first_value last_value",
+    "(any) -> any": "mad mode avg fill first_value last_value",
     "(any, each) -> any": "quantile_cont quantile_disc approx_quantile arg_min arg_max lag lead nth_value",
 }
 
@@ -62,7 +66,9 @@ _SQL: dict[str, str | DuckdbRule] = {
     **{name: name + "({all} IGNORE NULLS){c}" for name in ("first_value", "last_value", "nth_value", "lag", "lead")},
     **{name: partial(_by_key, name) for name in ("arg_min", "arg_max")},
     **{name: partial(_formatted, name) for name in ("format", "printf")},
-    "text": "{0}",
+    **dict.fromkeys(("text", "blob", "list_of_text"), "{0}"),
+    "divide": "({0} / {1})",
+    "interval": "CAST({0} AS INTERVAL)",
     "glob": '"~~~"({all})',
     "shift_left": '"<<"({all})',
     "shift_right": '">>"({all})',
@@ -73,12 +79,6 @@ _SQL: dict[str, str | DuckdbRule] = {
     "avg_text": "avg({0}){c}",
 }
 """For the names that do not stand for a plain call."""
-
-
-@cache
-def empty_database() -> "duckdb.DuckDBPyConnection":
-    """Return a database without tables or access to files.  It never runs a client's text."""
-    return duckdb.connect(config={"threads": 1, "enable_external_access": False, "autoload_known_extensions": False})
 
 
 def _printed(name: str, call: PrintedCall) -> str:

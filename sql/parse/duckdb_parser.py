@@ -24,7 +24,6 @@ from sqlglot.parsers.duckdb import DuckDBParser
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
-from dsdb.sql.functions.duckdb_builtins import empty_database
 from dsdb.sql.parse.trees import Fact
 from dsdb.sql.text.scanner import substituted
 
@@ -64,7 +63,8 @@ Star: except_ replace rename
 Column: this table db catalog
 Identifier: this quoted
 Literal: this is_string
-Interval: this unit
+Summarize Describe: this table kind
+Interval: this unit fraction_in_string
 Cast TryCast: this to safe
 DataType: this expressions nested kind
 Case: this ifs default
@@ -81,9 +81,9 @@ Comprehension: this expression iterator condition
 Lambda: this expressions colon
 Anonymous Order Bracket Schema UnpivotColumns: this expressions
 Tuple Struct Array Rollup Cube GroupingSets Returning: expressions
-From Where Having Qualify Summarize Describe Paren Not Neg Boolean Var Placeholder RawString DataTypeParam: this
+From Where Having Qualify Paren Not Neg Boolean Var Placeholder RawString DataTypeParam: this
 Exists Any All IgnoreNulls RespectNulls ToMap PositionalColumn BitwiseNot: this
-PropertyEQ Glob BitwiseLeftShift BitwiseRightShift: this expression
+PropertyEQ ArrayContainsAll ArrayOverlaps Glob BitwiseLeftShift BitwiseRightShift: this expression
 And Or EQ NEQ LT LTE GT GTE NullSafeEQ NullSafeNEQ Add Sub Mul Div IntDiv Mod Pow BitwiseAnd BitwiseOr: this expression
 Dot Slice Filter WithinGroup Extract Escape RegexpLike SimilarTo StartsWith JSONExtract JSONExtractScalar: this expression
 Null CurrentDate CurrentTimestamp CurrentUser:
@@ -95,7 +95,7 @@ else end escape except exclude exists extract false fetch filter first for from 
 intersect interval into is isnull join lambda last lateral like limit materialized name not notnull null nulls offset on only or order
 ordinality partition percent pivot pivot_longer pivot_wider position qualify recursive rename replace respect returning rollup row rows
 sample select set sets similar some substring summarize table then time to trim true try_cast union unknown unnest unpivot update using
-value values when where window with within zone map tablesample
+value values when where window with within zone glob map tablesample
 """
 _LEVELS = (
     *(
@@ -107,7 +107,8 @@ _LEVELS = (
         "EQ NEQ LT LTE GT GTE",
         "In Between Like ILike SimilarTo Glob Escape",
     ),
-    "DPipe BitwiseAnd BitwiseOr BitwiseLeftShift BitwiseRightShift BitwiseNot RegexpLike StartsWith JSONExtractScalar",
+    "DPipe ArrayContainsAll ArrayOverlaps "
+    "BitwiseAnd BitwiseOr BitwiseLeftShift BitwiseRightShift BitwiseNot RegexpLike StartsWith JSONExtractScalar",
     *("Add Sub", "Mul Div IntDiv Mod", "Pow", "AtTimeZone", "Neg"),
     "Bracket",
 )
@@ -221,6 +222,12 @@ def _with_wrapped_literals(tokens: Sequence[Token]) -> list[Token]:
                 raise refusal("an operator after a typed literal without parentheses")
         found.append(token)
     return found
+
+
+@cache
+def empty_database() -> duckdb.DuckDBPyConnection:
+    """Return a database without tables or access to files.  It never runs a client's text."""
+    return duckdb.connect(config={"threads": 1, "enable_external_access": False, "autoload_known_extensions": False})
 
 
 def _check_syntax(text: str) -> None:

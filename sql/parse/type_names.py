@@ -99,6 +99,9 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if kind is exp.DType.USERDEFINED and name.split("(")[0] not in _KNOWN_ELSEWHERE:
         shown = ".".join(part.name for part in name_parts_of(qualified)) if '"' in name and qualified else name
         raise UndefinedObjectError(f'type "{shown}" does not exist', position=position)
+    if kind in (exp.DType.DATETIME, exp.DType.TINYINT):
+        # sqlglot prints the name of the nearest type.
+        raise FeatureNotSupportedError(f"the type {kind.name.lower()} is not supported", hint=f"Use {name}.", position=position)
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
 
 

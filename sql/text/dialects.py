@@ -31,13 +31,15 @@ COMMANDS = {
     for name, pattern in {
         "show tables": r"(?:show\s+tables|pragma\s+show_tables)\s*$",
         "table info": r"pragma\s+table_info\s*\(\s*'?(?P<name>[\w#.]+)'?\s*\)\s*$",
-        "create macro": r"create\s+(?P<replace>or\s+replace\s+)?(?P<temporary>temp\w*\s+)?macro\s+(?P<name>\w+)\s*(?P<rest>.*)",
+        "create macro": r"create\s+(?P<replace>or\s+replace\s+)?(?P<temporary>temp\w*\s+)?"
+        r"(?:macro|function(?!.*\b(?:returns?|language|atomic)\b))\s+(?P<name>\w+)\s*(?P<rest>.*)",
         "drop macro": r"drop\s+macro\s+(?:table\s+)?(?P<if>if\s+exists\s+)?(?P<name>\w+)\s*$",
         "set variable": r"set\s+variable\s+(?P<name>\w+)\s*(?:=|to\b)(?P<rest>.*)",
         "reset variable": r"reset\s+variable\s+(?P<name>\w+)\s*$",
     }.items()
 }
 """The statements without a query that the dialect has."""
+_MACRO = deferrable_pattern(r"(?i)create\s+(?:or\s+replace\s+)?macro\b")
 _DEFINITION = deferrable_pattern(r"(?i)(?:create\s+(?:temp\w*\s+)?table|alter\s+table|create\s+(?:unique\s+)?index)\b[^?]*$")
 _SETS_DIALECT = re.compile(r"""(?:set|local|session|set_config\()\s*['"]?dialect\b""", re.IGNORECASE)
 _CATALOG = re.compile(
@@ -81,7 +83,7 @@ def follows_dialect(statement: str) -> bool:
 def constant_insert_head(words: str) -> str:
     """Return a masked INSERT up to its first value, if it has only literals and parameters; else an empty text."""
     values = _VALUES.match(words)
-    return values[0] if values and not _CONSTANTS.sub("", words[values.end() :]) else ""
+    return values[0] if values and not words.rstrip().endswith(",") and not _CONSTANTS.sub("", words[values.end() :]) else ""
 
 
 def sets_dialect(text: str) -> bool:
@@ -104,6 +106,8 @@ def with_numbered_parameters(statement: str) -> tuple[str, int]:
 def add_dialect_hint(error: SqlError, text: str) -> None:
     """Name the setting in the error of a text that looks like DuckDB's."""
     for words in map(str.strip, masked(text[:HINTED_CHARS_MAX]).split(";")):
-        if any(each.match(words) for each in (REPLACED_TABLE, *COMMANDS.values())) or (_HEAD.match(words) and _OF_DUCKDB.search(words)):
+        if any(each.match(words) for each in (REPLACED_TABLE, COMMANDS["set variable"], _MACRO)) or (
+            _HEAD.match(words) and _OF_DUCKDB.search(words)
+        ):
             error.hint = f"{DIALECT_HINT} {error.hint or ''}".strip()
             return

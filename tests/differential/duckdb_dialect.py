@@ -85,7 +85,7 @@ _BRANCHES = {
     "double": """<number> / <number>; <number> / <number>; <double> // <number>; <double> + <number>; <number> ** 2;
         round(<double>, <digits>); ceil(<int>); greatest(<double>, <number>); epoch(<stamp>); epoch(<span>); TRY_CAST(<text> AS double);
         list_avg(<list>);
-        <double> % <int>; round_even(<number>, <digits>)""",
+        <double> % <number>; round_even(<number>, <digits>)""",
     "text": r"""<any>::text; <text> || <any>; concat(<any>, <any>); concat_ws(<text>, <any>, <text>); <text>[<small>:<small>];
         <text>[<small>]; split_part(<text>, <text>, <small>); regexp_extract(<text>, <pattern>); regexp_extract(<text>, <pattern>, 1);
         dayname(<date>); regexp_replace(<text>, <pattern>, '[\1\0]', 'g'); regexp_replace(<text>, <pattern>, '');
@@ -95,13 +95,13 @@ _BRANCHES = {
     "date": "<date> + <small>; <stamp>::date; time_bucket(INTERVAL 5 <part>, <date>); TRY_CAST(<text> AS date)",
     "stamp": """<stamp> + <span>; <stamp> - <span>; date_trunc('<field>', <stamp>); time_bucket(INTERVAL 7 <part>, <stamp>);
         strptime(strftime(<stamp>, '%d/%m/%Y %H'), '%d/%m/%Y %H')""",
-    "span": "<stamp> - ts; <span> * <small>; <span> + <span>",
+    "span": "<stamp> - ts; <span> * <small>; <span> + <span>; <span> / <small>; <span> * x",
     "bool": r"""<number> <sign> <number>; <text> <sign> <text>; <stamp> <sign> <date>; <bool> <sign> <bool>; <list> <sign> <list>;
         NOT <bool>; <bool> AND <bool>; <bool> OR <bool>; <any> IS NULL; <any> IS NOT NULL; <bool> IS NOT TRUE;
         <int> NOT IN (<number>, <int>); <int> IN <list>; <number> BETWEEN <number> AND <number>; <text> LIKE '%\_%';
         <text> NOT ILIKE <text>; <text> ~ <pattern>; <text> SIMILAR TO <pattern>; <number> IN (SELECT i FROM u);
         <int> > ALL (SELECT g FROM u WHERE u.i > t.i); <int> = ANY(<list>); <number>::boolean; <text> GLOB '[a-z]?*';
-        (g, <int>) IN ((1, 7), (2, <int>)); (g, i) NOT IN (SELECT g, i FROM u WHERE i > <small>)""",
+        (g, i) = (<int>, i); (g, <int>) IN ((1, 7), (2, <int>)); (g, i) NOT IN (SELECT g, i FROM u WHERE i > <small>)""",
     "list": """<list>[<small>:<small>]; <list> || <list>; [e + <int> FOR e IN <list> IF e > 0]; range(<small>, <small>, 3);
         list_apply(<list>, lambda e, p: p)""",
 }
@@ -121,7 +121,9 @@ _SYMBOLS = {
     "ANY": "any",
     "P": "any",
 }
-_NOT_GENERATED = re.compile(r"\W|random|current|version|val$|today|privilege|unnest|^arg|_by$|mode|rank|^lag|^lead|_value|row_n|ntile|cume")
+_NOT_GENERATED = re.compile(
+    r"\W|random|current|version|val$|today|privilege|unnest|^arg|_by$|mode|rank|^lag|^lead|_value|row_n|ntile|cume|fill"
+)
 """Operators and window functions have rules of their own.  The others depend on the session, or on ties."""
 _STRAY = ("ALL", "DISTINCT", "NOT", "ONLY", "SYMMETRIC", "AS", "ROWS", ",", "WHERE true", "LIMIT 0", "ISNULL", "+", "FIRST", "'x'", "0x1")
 

@@ -33,3 +33,14 @@ INSERT OR REPLACE INTO keyed (a, b, c) VALUES (1, 1, 5), (1, 2, 6); FROM keyed
 INSERT INTO keyed VALUES (1, 2, 3, 4) ON CONFLICT DO UPDATE SET e = c + excluded.e; FROM keyed
 CREATE TEMP TABLE cased AS SELECT 1 AS MyId; INSERT INTO cased (MyId) VALUES (2); FROM cased
 SELECT i, printf('%.2f', i / 200) FROM range(-30, 30) r(i)
+SELECT id FROM t ORDER BY id LIMIT 50%
+SELECT (SELECT count(*) FROM t TABLESAMPLE bernoulli(0%)) AS a, (SELECT count(*) FROM t TABLESAMPLE 2 ROWS) AS b
+SELECT regexp_extract('ab', 'a|ab'), s GLOB 'a*', id << 2, format('{:,}', b), try_strptime(s, ['%Y', '%d.%m']) FROM t
+SELECT p, p.a, p.b[1], [l, NULL][1] AS k, MAP {'a': x}['a'] AS m FROM (SELECT *, {a: x, b: [l, [id]]} AS p FROM t)
+SELECT median(d), product(id), histogram(s), mad(n), arg_max(id, x), list_reduce([3, 4, 5], lambda p, q: p * 2 - q) FROM t
+SELECT id, lag(i IGNORE NULLS) OVER w, count(DISTINCT g) OVER w, (g, i) IN ((1, 7), (2, NULL)) FROM t WINDOW w AS (ORDER BY id)
+SUMMARIZE SELECT range AS i, DATE '2020-01-01' + range::int AS d FROM range(300)
+SHOW TABLES
+CREATE TABLE c (Id INT PRIMARY KEY, Seen DATETIME, Price DECIMAL); CREATE INDEX ci ON c (seen); INSERT INTO c (id, PRICE) VALUES (1, 0.12345); FROM c
+PRAGMA table_info('c')
+CREATE MACRO above(g, step := 1) AS TABLE FROM u WHERE u.g > g + step; SET VARIABLE low = 1; FROM above(getvariable('low'))

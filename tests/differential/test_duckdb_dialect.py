@@ -20,9 +20,12 @@ MISREAD = (
     "SELECT id FROM t ORDER BY +1 DESC",
     "SELECT coalesce(*COLUMNS('g|i')) FROM u",
     "SELECT id FROM t WHERE i > 0 WHERE i < 0",
-    "SELECT id FROM t LIMIT 50%",
-    "SELECT count(*) FROM t TABLESAMPLE 1%",
-    "SELECT regexp_extract('ab', 'a|ab')",
+    "SELECT id FROM t ORDER BY [[id * 5]]",
+    "SELECT arg_max(id, {a: id * 5}) FROM t",
+    "SELECT list_sort([[10], [9]])",
+    "SELECT {a: d} FROM t",
+    "CREATE VIEW v AS SELECT {a: 1} AS s",
+    "CREATE MACRO upper(a) AS a",
     "SELECT '01-02-03'::date",
     "SELECT abs(DISTINCT 1)",
 )
@@ -59,6 +62,7 @@ def test_queries_give_the_answer_of_duckdb(both):
 def test_texts_that_would_be_misread_are_refused(both):
     assert {error_of(both.ours, text).sqlstate for text in MISREAD} == {"0A000", "42601"}
     assert error_of(both.ours, "SELECT " + "round(" * 12 + "x" + ")" * 12 + " FROM t").sqlstate == "54001"
+    assert error_of(both.ours, "SELECT format('{:99999}', 1)").sqlstate == "22023"
     assert error_of(both.ours, "ALTER ROLE root SET dialect = 'duckdb'").sqlstate == "0A000"
 
 
@@ -85,6 +89,37 @@ def test_stored_definitions_keep_their_meaning(both):
     [(definition,)] = rows(ours, "SELECT pg_get_viewdef('v'::regclass)")
     ours.execute("RESET dialect")
     assert rows(ours, "SELECT * FROM v") == rows(ours, definition) == [(3.5, 3, 3)]
+
+
+def test_macros_are_replaced_and_need_a_privilege(both):
+    ours = both.ours
+    for body in ("a / 2", "a * 2"):
+        assert both.compare(f"CREATE OR REPLACE MACRO m(a) AS {body}; SELECT m(7)") == (Verdict.SAME, "")
+    assert error_of(ours, "SELECT m(1, 2)").sqlstate == "42883"
+    ours.execute('CREATE ROLE reader; REVOKE EXECUTE ON FUNCTION "macro#m" FROM PUBLIC; SET ROLE reader')
+    assert error_of(ours, "SELECT m(7)").sqlstate == "42501"
+    ours.execute("RESET ROLE; DROP MACRO m")
+    assert error_of(ours, "SELECT m(7)").sqlstate == "42883"
+
+
+def test_historical_reads_and_partitions_use_the_translation(both):
+    ours = both.ours
+    [(then,)] = rows(ours, "SELECT system_timestamp()")
+    ours.execute("DELETE FROM u WHERE g > 1")
+    assert rows(ours, f"PIVOT (SELECT g FROM u AS OF SYSTEM TIME {then}) ON g") == [(2, 1, 2)]
+    cursor, found = ours.cursor(), []
+    for partition in cursor.adbc_execute_partitions("FROM t SELECT id / 2 WHERE id < ?", [4], partitions=2)[0]:
+        cursor.adbc_read_partition(partition)
+        found += [half for (half,) in cursor.fetchall()]
+    assert sorted(found) == [0.5, 1, 1.5]
+
+
+def test_windows_do_not_collect_their_frames(both):
+    text = "SELECT median(n) OVER w AS a, last_value(s IGNORE NULLS) OVER w AS b FROM t WINDOW w AS (ORDER BY id)"
+    assert "array_agg" not in rows(both.ours, f"EXPLAIN (TRANSLATION) {text}")[0][0]
+    both.ours.execute(f"CREATE VIEW v AS {text}; RESET dialect")
+    [(definition,)] = rows(both.ours, "SELECT pg_get_viewdef('v'::regclass)")
+    assert rows(both.ours, definition) == rows(both.theirs, text)
 
 
 def test_replacing_a_table_is_atomic(both):

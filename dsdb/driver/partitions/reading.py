@@ -33,6 +33,7 @@ from dsdb.files.client_columns import for_clients
 from dsdb.protocol.messages import Batch, Column, Complete, Schema
 from dsdb.sql.parse.session.result_partitions import SHARED_SETTINGS, parse_token
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.text.dialects import follows_dialect
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked
 
@@ -257,14 +258,19 @@ def divide(
     if count is not None and (type(count) is not int or count < 1):
         raise error_of("22023", f"partitions is {count!r}, expected a number from 1, or None for one for each range")
     types, values, tables = dump_given(parameters)
+    if (
+        not tables
+        and not has_several(sql)
+        and follows_dialect(sql)
+        and _rows(connection, "SELECT pg_catalog.current_setting('dialect', true)", ()) == [("duckdb",)]
+    ):
+        [(sql,)] = _rows(connection, f"EXPLAIN (TRANSLATION) {sql}", parameters)
     if tables or has_several(sql) or first_word(sql) not in ("select", "with", "values", "table"):
         raise error_of("0A000", "only a single query of stored tables has partitions", hint="Write SELECT … FROM table.")
     query = sql[: len(masked(sql).partition(";")[0])]
     rows = _explain(connection, query, parameters, count)
     settings: dict[str, str] = json.loads(rows[0][5])
-    if settings.get("dialect") == "duckdb":
-        raise error_of("0A000", "a query in DuckDB's dialect has no partitions", hint="SET dialect = 'postgresql' first.")
-    empty = _run(connection, f"SELECT * FROM ({query}\n) AS q LIMIT 0", parameters)
+    empty = _run(connection, f"SELECT /* dialect: postgresql */ * FROM ({query}\n) AS q LIMIT 0", parameters)
     columns, batches = empty.shape.columns, list(_batches(empty))
     schema, _ = for_clients(columns, empty.schema if isinstance(empty, Streamed) else batches[0].schema, batches)
     first = Descriptor(

@@ -33,11 +33,14 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     native_name,
     own_type,
     settled,
+    sortable,
 )
 from dsdb.sql.parse.duckdb_parser import construct_name, duckdb_function_names, refusal
 from dsdb.sql.text.names import quoted_name
 
 _QUANTILES = ("median", "quantile", "quantile_cont", "quantile_disc", "approx_quantile")
+_WIDENED = {"quantile_cont": (*INTEGERS, "DECIMAL", "DATE"), "approx_quantile": ("FLOAT", "DECIMAL")}
+"""The types whose quantile is a DOUBLE or a TIMESTAMP."""
 _ORDERED_SETS = {"percentile_cont": "quantile_cont", "percentile_disc": "quantile_disc", "mode": "mode"}
 _VOLATILE = ("random", "uuid", "uuidv4", "gen_random_uuid", "nextval")
 _MAPS = ("list_transform", "list_apply", "array_transform", "array_apply", "apply")
@@ -58,6 +61,7 @@ _OF_LISTS = (
     "product",
     "mad",
     "histogram",
+    "string_agg",
 )
 
 
@@ -94,7 +98,7 @@ def condition(node: exp.Expr, scope: Scope) -> Value:
 
 
 def _order(node: exp.Expr, scope: Scope) -> str:
-    return " ORDER BY " + ", ".join([settled(scope.value(key.this)).sql + direction(key) for key in node.expressions])
+    return " ORDER BY " + ", ".join([sortable(settled(scope.value(key.this))).sql + direction(key) for key in node.expressions])
 
 
 def _window(node: exp.Expr, scope: Scope) -> str:
@@ -170,12 +174,15 @@ def aggregated(name: str, *values: Value) -> Value:
 def _aggregate(name: str, values: list[Value], clauses: _Clauses) -> Value:
     if name in _QUANTILES:
         return _quantile(name, values, clauses)
+    values[1:2] = map(sortable, values[1:2])  # the key of arg_max
     if name in ("lag", "lead") and len(values) == 3:
         values[2] = cast(values[2], settled(values[0]).type)
     if name in ("string_agg", "group_concat", "listagg") and values:
         values[0] = cast(values[0], "VARCHAR")
-    if name.endswith("/ignore_nulls") and (clauses.conditions or not clauses.over):
-        raise refusal("IGNORE NULLS with FILTER or without OVER")
+    if name.endswith(("/ignore_nulls", "fill")) and (clauses.conditions or not clauses.over):
+        raise refusal("fill or IGNORE NULLS with FILTER or without OVER")
+    if name == "any_value" and clauses.over and not (clauses.conditions or clauses.order):
+        name = "first_value/ignore_nulls"
     if name == "count" and clauses.distinct and clauses.over:
         name, clauses = "count/distinct", replace(clauses, distinct="")
     return clauses.fill(name, *resolve(name, values))
@@ -189,7 +196,7 @@ def _quantiles(name: str, value: Value, fractions: Sequence[Value], clauses: _Cl
 def _quantile(name: str, values: Sequence[Value], clauses: _Clauses) -> Value:
     if len(values) != (1 if name == "median" else 2) or any(each.kind not in EXACT for each in values[1:]):
         raise refusal(f"this form of {name}")
-    value, fraction = settled(values[0]), Decimal("0.5" if name == "median" else constant(values[1], "a fraction"))
+    value, fraction = sortable(settled(values[0])), Decimal("0.5" if name == "median" else constant(values[1], "a fraction"))
     if not 0 <= fraction <= 1:
         raise refusal("a fraction outside of 0 to 1")
     if name != "approx_quantile":
@@ -199,7 +206,7 @@ def _quantile(name: str, values: Sequence[Value], clauses: _Clauses) -> Value:
         # The float of the fraction must not be greater than the fraction.
         template = f"percentile_disc({float(fraction) * (1 - 1e-15)!r}::float8) WITHIN GROUP (ORDER BY {{0}}){{over}}"
         return clauses.fill(name, template, value.type, [value])
-    if value.type == "DECIMAL" or (name == "quantile_cont" and value.type in (*INTEGERS, "DATE")):
+    if value.type in _WIDENED.get(name, ()):
         value = cast(value, "TIMESTAMP" if value.type == "DATE" else "DOUBLE")
     if name != "quantile_disc" and value.kind not in (*NUMBERS, *MOMENTS, "TIME") and (name, value.kind) != ("quantile_cont", "INTERVAL"):
         raise refusal(f"{name} of {value.kind}")
@@ -225,8 +232,8 @@ def _scalar(name: str, nodes: Sequence[exp.Expr], scope: Scope) -> Value:
         return variable(constant(values[0], "the name of a variable"), scope)
     if name in ("grouping", "grouping_id"):
         return Value(f"(grouping({listed(values)})::bigint)", "BIGINT", Has.AGGREGATE)
-    if name in ("list_aggregate", "list_aggr") and len(values) == 2:
-        return _of_list(constant(values[1], "an aggregate").lower(), values[0])
+    if name in ("list_aggregate", "list_aggr") and len(values) in (2, 3):
+        return _of_list(constant(values[1], "an aggregate").lower(), values[0], *values[2:])
     if name.startswith("list_") and name[5:] in _OF_LISTS and len(values) == 1:
         return _of_list(name[5:], values[0])
     if name in FUNCTIONS or name in SCALARS:
@@ -249,8 +256,11 @@ def own_call(name: str, values: Sequence[Value]) -> str:
     return f"{quoted_name(name)}({listed([NULL if each.sql.startswith('$') else each for each in constants])})"
 
 
-def _of_list(name: str, items: Value) -> Value:
-    if name not in _OF_LISTS:
+def _of_list(name: str, items: Value, *more: Value) -> Value:
+    if name == "string_agg":
+        joined = called("array_to_string", items, *(more or [string(",")]))
+        return filled("CASE WHEN cardinality({0}) > 0 THEN {1} END", "VARCHAR", items, joined)
+    if name not in _OF_LISTS or more:
         raise refusal(f"{name} of a list")
     result = aggregated(name, item_of(items))
     return filled(

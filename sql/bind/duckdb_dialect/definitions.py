@@ -42,6 +42,7 @@ _LISTS = (
 
 def adapted(text: str, translation: Translation) -> list[str]:
     """Return the statements for CREATE TABLE, ALTER TABLE, CREATE INDEX or an INSERT of constants."""
+    text = substituted(re.compile(r",(?=\s*\))"), text, lambda _: "")
     for pattern in _LISTS:
         text = _with_stored_names(text, re.compile(pattern, re.IGNORECASE), translation)
     words = masked(text)

@@ -57,6 +57,8 @@ _OPERATORS: dict[type, str] = {
     exp.BitwiseLeftShift: "<<",
     exp.BitwiseRightShift: ">>",
     exp.BitwiseNot: "~",
+    exp.ArrayContainsAll: "list_has_all",
+    exp.ArrayOverlaps: "list_has_any",
     exp.Glob: "glob",
     exp.JSONExtract: "json_extract",
     exp.JSONExtractScalar: "json_extract_string",
@@ -139,8 +141,15 @@ def _type(node: exp.DataType, scope: Scope) -> str:
     return _TYPES[name]
 
 
+def _cast(node: exp.Cast, scope: Scope) -> Value:
+    value, type_ = scope.value(node.this), _type(node.to, scope)
+    return called("to_json", value) if type_ == "JSON" and value.kind in ("STRUCT", "MAP", "LIST") else cast(value, type_)
+
+
 def _interval(node: exp.Interval, scope: Scope) -> Value:
     value = scope.value(node.this)
+    if node.args.get("fraction_in_string"):
+        return cast(string(f"{value.literal} {node.text('unit')}"), "INTERVAL")
     return interval(node.text("unit"), value) if node.args.get("unit") else cast(value, "INTERVAL")
 
 
@@ -157,6 +166,8 @@ def compared(sign: str, left: Value, right: Value) -> Value:
 
 
 def _comparison(node: exp.Binary, scope: Scope) -> Value:
+    if isinstance(node, exp.EQ) and isinstance(node.this, exp.Tuple):
+        return _row_in(exp.In(this=node.this.copy(), expressions=[node.expression.copy()]), scope)
     sign, left, right = COMPARISONS[type(node)], scope.value(node.this), node.expression
     if not isinstance(right, exp.Any | exp.All):
         return compared(sign, left, scope.value(right))
@@ -186,7 +197,7 @@ def _quantified(left: Value, operator: str, node: exp.Expr, scope: Scope) -> Val
 
 
 def _row_in(node: exp.In, scope: Scope) -> Value:
-    """Translate (a, b) IN (…)."""
+    """Translate (a, b) IN (…).  Two NULLs are equal in a list of rows, but not with a sub-query."""
     lefts = list(map(scope.value, node.this.expressions))
     if node.args.get("query"):
         query, rows = _subquery(node.args["query"], scope)
@@ -195,7 +206,10 @@ def _row_in(node: exp.In, scope: Scope) -> Value:
         return combined(f"({listed(lefts)}) IN {rows.sql}", "BOOLEAN", [*lefts, rows])
     if not node.expressions or not all(isinstance(row, exp.Tuple) and len(row.expressions) == len(lefts) for row in node.expressions):
         raise refusal("this form of IN")
-    tests = [[compared("=", left, scope.value(right)) for left, right in zip(lefts, row.expressions)] for row in node.expressions]
+    tests = [
+        [compared("IS NOT DISTINCT FROM", left, scope.value(right)) for left, right in zip(lefts, row.expressions)]
+        for row in node.expressions
+    ]
     return combined(" OR ".join([" AND ".join([each.sql for each in row]) for row in tests]), "BOOLEAN", chain(*tests))
 
 
@@ -247,12 +261,15 @@ def _subscript(node: exp.Bracket, scope: Scope) -> Value:
         ends = [scope.value(end) if end else _number(default) for end, default in ((part.this, "1"), (part.expression, "-1"))]
         return called("list_slice", scope.value(node.this), *ends)
     value, *keys = map(scope.value, [node.this, *node.expressions])
-    return called("struct_extract" if value.kind in ("STRUCT", "MAP") else "list_extract", value, *keys)
+    return called("struct_extract" if value.kind in ("STRUCT", "MAP", "JSON") else "list_extract", value, *keys)
 
 
 def _map(node: exp.ToMap, scope: Scope) -> Value:
+    if isinstance(bracket := node.this, exp.Bracket):
+        # sqlglot puts the subscript inside.
+        return _subscript(exp.Bracket(this=exp.ToMap(this=bracket.this.copy()), expressions=bracket.copy().expressions), scope)
     pairs = node.this.expressions
-    if not all(isinstance(each, exp.PropertyEQ) for each in pairs):
+    if not isinstance(node.this, exp.Struct) or not all(isinstance(each, exp.PropertyEQ) for each in pairs):
         raise refusal("this form of MAP")
     return map_of([scope.value(each.this) for each in pairs], [scope.value(each.expression) for each in pairs])
 
@@ -286,7 +303,7 @@ _RULES: dict[type, Callable[[Any, Scope], Value]] = {
     exp.Paren: lambda node, scope: scope.value(node.this),
     exp.Neg: _negated,
     exp.Not: lambda node, scope: filled("NOT {0}", "BOOLEAN", condition(node.this, scope)),
-    exp.Cast: lambda node, scope: cast(scope.value(node.this), _type(node.to, scope)),
+    exp.Cast: _cast,
     exp.TryCast: lambda node, scope: try_cast(scope.value(node.this), _type(node.to, scope)),
     exp.Interval: _interval,
     exp.Is: _is,

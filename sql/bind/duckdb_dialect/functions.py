@@ -32,6 +32,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     scale_of,
     settled,
     shown_type,
+    sortable,
     string,
     unified,
 )
@@ -115,7 +116,7 @@ def _arithmetic(sign: str, left: Value, right: Value) -> Value:
     if sign == "%" and left.type == "DOUBLE" and right.type in INTEGERS:
         return filled("trunc({0})::bigint % {1} + ({0} - trunc({0}))", type_, left, right)
     if sign == "%" and type_ in ("FLOAT", "DOUBLE"):
-        raise refusal(f"% of {type_}")
+        return native("mod", type_, cast(left, type_), cast(right, type_))
     template = f"{{0}} {sign[0]} {{1}}" if (sign, type_) != ("//", "HUGEINT") else "div({0}, {1})::numeric(38,0)"
     return filled(template, type_, cast(left, type_), cast(right, type_))
 
@@ -138,6 +139,8 @@ def _whole(name: str, value: Value) -> Value:
 
 
 def _round(value: Value, places: Value | None = None) -> Value:
+    if places is not None and places.literal is None and value.type == "DOUBLE":
+        return native("round", "DOUBLE", value, argument(places, "INTEGER"))
     digits = 0 if places is None else _integer(places, "a number of digits")
     if value.kind in EXACT:
         scale = scale_of(value.type)
@@ -165,7 +168,7 @@ def _round_even(value: Value, places: Value) -> Value:
 
 
 def _choice(name: str, first: Value, *others: Value) -> Value:
-    values = unified([first, *others])
+    values = unified([each if name == "coalesce" else sortable(each) for each in (first, *others)])
     return combined(f"{name}({listed(values)})", values[0].type, values)
 
 
@@ -219,6 +222,8 @@ def _joined(*values: Value) -> Value:
 
 
 def _concat(name: str, *values: Value) -> Value:
+    if name == "concat" and values and all(each.kind == "LIST" for each in values[:2]):
+        return applied("list_concat", *values)
     return combined(f"{name}({listed(_texts(values))})", "VARCHAR", values)
 
 
@@ -368,6 +373,10 @@ def _date_trunc(part: Value, value: Value) -> Value:
 
 
 def _date_diff(part: Value, start: Value, end: Value) -> Value:
+    if start.type == end.type == "TIME":
+        start, end = [applied("+", cast(string("2000-01-01"), "DATE"), each) for each in (start, end)]
+    elif "TIMESTAMPTZ" in (start.type, end.type) and _part(part) in (*_MONTHS, "day"):
+        start, end = cast(start, "TIMESTAMP"), cast(end, "TIMESTAMP")
     name, ends = _part(part, [*_MONTHS, *_SECONDS]), [argument(each, "TIMESTAMP") for each in (end, start)]
     if name in ("day", "week"):
         return filled(f"({{0}}::date - {{1}}::date)::bigint / {1 if name == 'day' else 7}", "BIGINT", *ends)
@@ -449,6 +458,8 @@ def interval(unit: str, count: Value) -> Value:
     """Translate INTERVAL count unit."""
     name = _part(string(unit), [*_MONTHS, *_SECONDS, "microsecond"])
     if count.literal is not None and name != "quarter":
+        if not count.literal.removeprefix("-").isdecimal():
+            raise refusal(f"INTERVAL {count.sql} {unit}")
         return cast(string(f"{count.literal} {name}"), "INTERVAL")
     if count.literal is not None:
         return cast(string(f"{3 * int(count.literal[:18])} months" if count.literal.isdecimal() else "quarters"), "INTERVAL")
@@ -470,6 +481,7 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     **dict.fromkeys(("list_value", "list_pack"), _list),
     **dict.fromkeys(("regexp_split_to_array", "string_split_regex", "str_split_regex"), _regexp_split),
     "mod": partial(_arithmetic, "%"),
+    "fdiv": lambda left, right: _whole("floor", _arithmetic("/", left, right)),
     "round": _round,
     "ifnull": lambda value, other: _choice("coalesce", value, other),
     "typeof": lambda value: filled(

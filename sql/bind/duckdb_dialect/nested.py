@@ -1,7 +1,6 @@
 """Translates the functions of structs, maps, lists of lists and JSON.
 
 dsdb holds a struct or a map as a `json` object, and a list of lists as `json[]`.  Only the translation knows the types of their parts.
-`json` has neither equality nor order, so a query that would compare such values fails.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,6 +13,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     cast,
     combined,
     constant,
+    field_of,
     fields_of,
     filled,
     is_nested,
@@ -59,11 +59,13 @@ def fields(value: Value) -> dict[str, Value]:
     """Return the fields of a struct."""
     if value.kind != "STRUCT":
         raise refusal(f"a field of {value.kind}")
-    return {name: unpacked(filled("{0} -> {1}", "JSON", value, string(name)), type_) for name, type_ in fields_of(value.type).items()}
+    return {name: field_of(value, name) for name in fields_of(value.type)}
 
 
 def member(value: Value, key: Value) -> Value:
     """Return a field of a struct, or the value for a key of a map."""
+    if value.kind == "JSON":
+        return _at_path("json_extract", "JSON", value, key)
     if value.kind == "MAP":
         key_type, type_ = fields_of(value.type).values()
         return unpacked(filled("{0} -> {1}", "JSON", value, cast(cast(key, key_type), "VARCHAR")), type_)

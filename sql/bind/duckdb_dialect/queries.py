@@ -10,7 +10,7 @@ from dsdb.sql.bind.duckdb_dialect.outputs import expanded, outputs_of, without_p
 from dsdb.sql.bind.duckdb_dialect.reshaping import described, reshaped, summarized
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, matching, only, renamed, select
 from dsdb.sql.bind.duckdb_dialect.sources import joined, sampled, source_of
-from dsdb.sql.bind.duckdb_dialect.values import NULL, SQL_CHARS_MAX, Has, Value, cast, common_type, listed, settled, unified
+from dsdb.sql.bind.duckdb_dialect.values import NULL, SQL_CHARS_MAX, Has, Value, cast, common_type, listed, settled, sortable, unified
 from dsdb.sql.errors import InvalidColumnReferenceError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.duckdb_parser import construct_name, refusal
 from dsdb.sql.text.names import quoted_name
@@ -226,7 +226,7 @@ def _order_keys(node: exp.Expr, outputs: Sequence[Column], scope: Scope) -> _Key
     for key in node.args["order"].expressions if node.args.get("order") else ():
         is_all = isinstance(key.this, exp.Var) and key.name.upper() == "ALL"
         columns = outputs if is_all else expanded(key.this, scope) or [Column("", _key(key.this, outputs, scope))]
-        keys += [(each.value, direction(key)) for each in columns]
+        keys += [(sortable(each.value), direction(key)) for each in columns]
     return keys
 
 

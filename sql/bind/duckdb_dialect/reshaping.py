@@ -66,6 +66,7 @@ def _listed_cases(key: exp.In, scope: Scope) -> list[Column]:
     for item in key.expressions:
         node = item.this if item.alias else item
         value = string(node.name) if isinstance(node, exp.Column) else scope.value(node)
+        value = string(value.sql.lower()) if isinstance(node, exp.Boolean) and item.alias else value
         if value.literal is None or value.type not in ("UNKNOWN", "INTEGER"):
             raise refusal("a value of PIVOT that is no string or integer")
         value = cast(value, "VARCHAR")._replace(literal=value.literal) if tested.type == "VARCHAR" else value
@@ -153,7 +154,7 @@ def _summary(column: Column, name: str, table: str) -> Query:
     if kind in ("JSON", "UUID") or not kind.isupper():
         name, type_ = f"{name}::text", "VARCHAR"
     values = Value("x", type_)
-    unique = aggregated("approx_count_distinct", values) if is_plain(type_) else Value("count(DISTINCT x)", "BIGINT")
+    unique = Value(f"{native_name('approx_count_distinct')}({exactly_typed(values).sql})", "BIGINT")
     found = {"min": Value("min(x)", type_), "max": Value("max(x)", type_), "approx_unique": unique}
     found |= dict.fromkeys(("avg", "std", "q25", "q50", "q75"), cast(NULL, "VARCHAR"))
     if kind in (*NUMBERS, *MOMENTS, "TIME"):

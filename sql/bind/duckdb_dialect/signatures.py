@@ -56,6 +56,8 @@ log log10 (DOUBLE) DOUBLE = {_LOGARITHM % "log"}
 - (TIMESTAMP TIMESTAMP) INTERVAL = {0} - {1}
 * (INTERVAL INT) INTERVAL = {0} * {1}
 * (INT INTERVAL) INTERVAL = {0} * {1}
+* (INTERVAL DOUBLE) INTERVAL = @multiply({0}, {1})
+/ (INTERVAL BIGINT) INTERVAL = @divide({0}, {1})
 - (N) T = - {0}
 - (INTERVAL) INTERVAL = - {0}
 & | (I I) T = {0} {name} {1}
@@ -96,7 +98,7 @@ ends_with suffix (VARCHAR VARCHAR) BOOLEAN = right({0}, length({1})) = {1}
 ascii (VARCHAR) INTEGER = ascii({0})
 unicode ord (VARCHAR) INTEGER = CASE WHEN {0} = '' THEN -1 ELSE ascii({0}) END
 chr (INT) VARCHAR = chr({0})
-levenshtein (VARCHAR VARCHAR) BIGINT = levenshtein({0}, {1})
+levenshtein editdist3 (VARCHAR VARCHAR) BIGINT = levenshtein({0}, {1})
 string_split str_split split string_to_array (VARCHAR VARCHAR) VARCHAR[] =
     CASE WHEN ({0} = '' AND {1} <> '') OR ({1} IS NULL AND {0} IS NOT NULL) THEN ARRAY[{0}] ELSE string_to_array({0}, nullif({1}, '')) END
 substring substr (VARCHAR INT) VARCHAR = CASE WHEN {1} < 0 THEN right({0}, - {1}) ELSE substr({0}, {1}) END
@@ -119,6 +121,9 @@ list_concat list_cat array_concat array_cat (T[] T[]) T[] = coalesce(array_cat({
 || (T[] T[]) T[] = CASE WHEN {0} IS NOT NULL AND {1} IS NOT NULL THEN array_cat({0}, {1}) END
 list_sort array_sort (T[]) T[] = array_sort({0})
 list_sort array_sort (T[] VARCHAR) T[] = array_sort({0}, replace(replace(lower({1}), 'desc', 'true'), 'asc', 'false')::bool, false)
+list_sort array_sort (T[] VARCHAR VARCHAR) T[] = array_sort({0}, lower({1}) = 'desc', lower({2}) = 'nulls first')
+list_select array_select (T[] BIGINT[]) T[] = CASE WHEN num_nulls({0}, {1}) = 0
+    THEN ARRAY(SELECT {0}[item::int] FROM unnest({1}) WITH ORDINALITY items_picked(item, place) ORDER BY place) END
 list_reverse_sort array_reverse_sort (T[]) T[] = array_sort({0}, true, false)
 list_reverse array_reverse (T[]) T[] = array_reverse({0})
 list_first (T[]) T = {0}[1]
@@ -135,6 +140,9 @@ to_timestamp (DOUBLE) TIMESTAMPTZ = to_timestamp({0})
 last_day (TIMESTAMP) DATE = (date_trunc('month', {0}) + interval '1 month')::date - 1
 yearweek (TIMESTAMP) BIGINT = date_part('isoyear', {0}) * 100 + date_part('week', {0})
 age (TIMESTAMP TIMESTAMP) INTERVAL = age({0}, {1})
+date_add (DATE INT) DATE = {0} + {1}
+make_timestamp (BIGINT) TIMESTAMP = timestamp '1970-01-01' + ({0} || ' microseconds')::interval
+epoch_ns (TIMESTAMP) BIGINT = extract(epoch FROM {0}) * 1000000000
 date_add (TIMESTAMP INTERVAL) TIMESTAMP = {0} + {1}
 epoch_ms (BIGINT) TIMESTAMP = timestamp '1970-01-01' + {0} / 1000 * interval '1 second' + {0} % 1000 * interval '1 millisecond'
 epoch_ms (TIMESTAMP) BIGINT = round(extract(epoch FROM {0}) * 1000)
@@ -157,6 +165,10 @@ strip_accents nfc_normalize sha1 url_encode url_decode parse_filename regexp_esc
 length_grapheme (VARCHAR) BIGINT = @
 damerau_levenshtein hamming (VARCHAR VARCHAR) BIGINT = @
 jaro_similarity jaro_winkler_similarity jaccard (VARCHAR VARCHAR) DOUBLE = @
+to_base (BIGINT INT) VARCHAR = @
+mismatches (VARCHAR VARCHAR) BIGINT = @hamming({0}, {1})
+bit_length (VARCHAR) BIGINT = octet_length({0}) * 8
+octet_length (BLOB) BIGINT = octet_length({0})
 encode (VARCHAR) BLOB = convert_to({0}, 'UTF8')
 decode (BLOB) VARCHAR = convert_from({0}, 'UTF8')
 base64 to_base64 (BLOB) VARCHAR = replace(encode({0}, 'base64'), chr(10), '')
@@ -231,12 +243,14 @@ lag lead (T INT T) T = {name}({0}, {1}, {2}){over}
 first_value/ignore_nulls last_value/ignore_nulls (T) T = @{over}
 lag/ignore_nulls lead/ignore_nulls (T) T = @{name}({0}, 1){over}
 lag/ignore_nulls lead/ignore_nulls nth_value/ignore_nulls (T INT) T = @{over}
+fill (N) T = @{over}
 count/distinct (P) BIGINT = @count_distinct({0}){over}
 approx_count_distinct (P) BIGINT = @{over}
 entropy (P) DOUBLE = @{over}
 histogram (P) MAP = @{over}
 product skewness kurtosis kurtosis_pop sem fsum favg (DOUBLE) DOUBLE = @{over}
 avg mean (INTERVAL) INTERVAL = @avg({0}){over}
+avg mean (TIMESTAMP) TIMESTAMP = @avg({0}){over}
 mad (I) DOUBLE = @mad({0}::float8){over}
 mad (N) T = @{over}
 regr_sxx regr_syy regr_sxy (DOUBLE DOUBLE) DOUBLE = {name}({0}, {1}){over}
@@ -312,7 +326,7 @@ def resolve(name: str, arguments: Sequence[Value]) -> tuple[str, str, list[Value
             if result == "T" and kind_of(common) == "LIST":
                 template = from_item(Value("<item>", common)).sql.replace("{}", "{{}}").replace("<item>", f"({template})")
         return template, type_, list(map(exactly_typed, converted)) if is_native else converted
-    raise refusal(f"{name.replace('/', ' with ')}({', '.join([kind_of(settled(each).type) for each in arguments])})")
+    raise refusal(f"{name.replace('/i', ' with i')}({', '.join([kind_of(settled(each).type) for each in arguments])})")
 
 
 def applied(name: str, *arguments: Value) -> Value:

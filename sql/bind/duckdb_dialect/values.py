@@ -267,6 +267,8 @@ def _wider(one: str, other: str) -> str:
         return one
     if kinds == {"LIST"}:
         return _wider(one[:-2], other[:-2]) + "[]"
+    if kinds == {"STRUCT"} and list(ones := fields_of(one)) == list(others := fields_of(other)):
+        return object_type("STRUCT", {name: _wider(ones[name], others[name]) for name in ones})
     if "DECIMAL" in kinds and kinds.issubset(EXACT):
         first, second = scale_of(one), scale_of(other)
         return "DECIMAL" if first is None or second is None else f"DECIMAL(*,{max(first, second)})"
@@ -281,10 +283,16 @@ def unified(values: Sequence[Value]) -> list[Value]:
     return [cast(each, type_) for each in values]
 
 
+def sortable(value: Value) -> Value:
+    """Return a value, unless it is nested: its JSON has another order.  Raises FeatureNotSupportedError."""
+    if is_nested(value.type):
+        raise refusal("comparing or sorting structs, maps or lists of lists")
+    return value
+
+
 def comparable(values: Sequence[Value]) -> Sequence[Value]:
     """Do the same for a comparison.  Exact numbers need no cast, which would hide a column from its indexes."""
-    if any(is_nested(each.type) for each in values):
-        raise refusal("comparing structs, maps or lists of lists")
+    values = list(map(sortable, values))
     if any(each.type in INTEGERS for each in values):
         values = [cast(each, "INTEGER") if each.type == "BOOLEAN" else each for each in values]
     return values if all(each.kind in EXACT for each in values) else unified(values)
@@ -303,9 +311,7 @@ def cast(value: Value, target: str) -> Value:
     if value.type == target:
         return value
     if (is_nested(value.type) or is_nested(target)) and value.type != "NULL[]":
-        if not given == wanted == "LIST":
-            raise refusal(f"a cast from {value.type} to {target}")
-        return mapped(value, cast(item_of(value), target[:-2]))
+        return _nested_cast(value, target)
     if given == "UNKNOWN" and value.is_argument and wanted in EXACT:
         # EXECUTE would round its argument, whereas DuckDB would compute in the argument's type.
         template = "CASE WHEN {0}::numeric = {0}::numeric::{type} THEN '' ELSE 'declare a type in PREPARE for ' END || {0}::numeric"
@@ -337,6 +343,20 @@ def cast(value: Value, target: str) -> Value:
     if given == wanted == "LIST":
         return mapped(value, cast(item_of(value), target[:-2]))
     raise refusal(f"a cast from {value.type} to {target}")
+
+
+def _nested_cast(value: Value, target: str) -> Value:
+    if value.kind == kind_of(target) == "LIST":
+        return mapped(value, cast(item_of(value), target[:-2]))
+    if not value.kind == kind_of(target) == "STRUCT" or fields_of(value.type).keys() != fields_of(target).keys():
+        raise refusal(f"a cast from {value.kind} to {kind_of(target)}")
+    pairs = [part for name, type_ in fields_of(target).items() for part in (string(name), packed(cast(field_of(value, name), type_)))]
+    return filled("CASE WHEN {0} IS NOT NULL THEN json_build_object({pairs}) END", target, value, pairs=listed(pairs))
+
+
+def field_of(struct: Value, name: str) -> Value:
+    """Return a field by its exact name."""
+    return unpacked(filled("{0} -> {1}", "JSON", struct, string(name)), fields_of(struct.type)[name])
 
 
 def mapped(items: Value, result: Value, alias: str = "items", condition: Value | None = None) -> Value:
@@ -381,6 +401,10 @@ def _from_text(value: Value, target: str) -> Value:
     kind = kind_of(target)
     if kind == "JSON" or not kind.isupper():
         return _plain(value, target)
+    if kind == "LIST":
+        return cast(native("list_of_text", "VARCHAR[]", value), target)
+    if kind == "BLOB" or (kind == "INTERVAL" and value.literal and not re.fullmatch(_FORMATS[kind], value.literal, re.IGNORECASE)):
+        return native(kind, target, value)
     if kind not in _FORMATS:
         raise refusal(f"a cast from VARCHAR to {target}")
     if value.literal is None:
