@@ -67,6 +67,7 @@ Summarize Describe: this table kind
 Interval: this unit fraction_in_string
 Cast TryCast: this to safe
 DataType: this expressions nested kind
+Map: keys values
 Case: this ifs default
 If: this true false
 In: this expressions query field
@@ -166,6 +167,12 @@ class _Parser(DuckDBParser):
         if self._match_text_seq("COLUMNS", advance=False):
             return exp.Anonymous(this="unpack", expressions=[self._parse_function()])
         return super()._parse_star_ops()
+
+    def _parse_lambda(self, alias: bool = False) -> Any:
+        # An argument `x -> 'key'` is a member of JSON.
+        if [token.token_type for token in self._tokens[self._index + 1 : self._index + 3]] == [TokenType.ARROW, TokenType.STRING]:
+            return self._parse_disjunction()
+        return super()._parse_lambda(alias)
 
     def _parse_in(self, this: Any, alias: bool = False) -> Any:
         # A NULL in a list is no match, unlike one between parentheses.

@@ -134,6 +134,9 @@ def _grammar() -> tuple[dict[str, list[str]], dict[str, list[str]]]:
     ]
     for name, signatures in (*SCALARS.items(), *AGGREGATES.items()):
         for parameters, result, template in signatures:
+            # The two drivers convert the years of an average of intervals differently.
+            if name in AGGREGATES and result == "INTERVAL":
+                continue
             if not _NOT_GENERATED.search(name) and set(parameters) <= _SYMBOLS.keys():
                 arguments = ", ".join([f"<{_SYMBOLS[each]}>" for each in parameters]) + " ORDER BY id" * ("{order}" in template)
                 symbol = "double" if result == "DOUBLE" else _SYMBOLS.get(result, "")

@@ -44,3 +44,4 @@ SHOW TABLES
 CREATE TABLE c (Id INT PRIMARY KEY, Seen DATETIME, Price DECIMAL); CREATE INDEX ci ON c (seen); INSERT INTO c (id, PRICE) VALUES (1, 0.12345); FROM c
 PRAGMA table_info('c')
 CREATE MACRO above(g, step := 1) AS TABLE FROM u WHERE u.g > g + step; SET VARIABLE low = 1; FROM above(getvariable('low'))
+SELECT count(j->'a') AS n, list_string_agg([1, 2]) AS s, MAP(['a'], [1]) AS m, [{a: 1}, {a: NULL}, NULL] AS l FROM (SELECT '{"a": 1}' AS j)

@@ -9,7 +9,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.duckdb_dialect.functions import FUNCTIONS, called, parsed_time
 from dsdb.sql.bind.duckdb_dialect.macros import expanded_macro, variable
-from dsdb.sql.bind.duckdb_dialect.nested import fields, map_of, struct_of, to_json
+from dsdb.sql.bind.duckdb_dialect.nested import fields, struct_of, to_json
 from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, matching
 from dsdb.sql.bind.duckdb_dialect.signatures import AGGREGATES, SCALARS, resolve
 from dsdb.sql.bind.duckdb_dialect.values import (
@@ -34,6 +34,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     own_type,
     settled,
     sortable,
+    string,
 )
 from dsdb.sql.parse.duckdb_parser import construct_name, duckdb_function_names, refusal
 from dsdb.sql.text.names import quoted_name
@@ -211,6 +212,9 @@ def _quantile(name: str, values: Sequence[Value], clauses: _Clauses) -> Value:
     if name != "quantile_disc" and value.kind not in (*NUMBERS, *MOMENTS, "TIME") and (name, value.kind) != ("quantile_cont", "INTERVAL"):
         raise refusal(f"{name} of {value.kind}")
     template = f"{native_name(name)}({{distinct}}{{0}}, {fraction:f}::numeric(18,15)){{over}}"
+    if (name, value.type) == ("quantile_cont", "DOUBLE") and not clauses.over and not clauses.distinct:
+        # The row executor and older nodes have this one too.
+        template = f"percentile_cont({fraction}) WITHIN GROUP (ORDER BY {{0}}){{over}}"
     return clauses.fill(name, template, value.type, [exactly_typed(value)])
 
 
@@ -312,11 +316,6 @@ def packed_struct(nodes: Sequence[exp.Expr], scope: Scope, first: Mapping[str, V
     return struct_of([*first, *[each.name for each in nodes]], [*first.values(), *values])
 
 
-def _map(nodes: Sequence[exp.Expr], scope: Scope) -> Value | None:
-    lists = [list(map(scope.value, each.expressions)) for each in nodes if isinstance(each, exp.Array)]
-    return map_of(lists[0], lists[1]) if len(nodes) == len(lists) == 2 and len(lists[0]) == len(lists[1]) else None
-
-
 def _tried(nodes: Sequence[exp.Expr], scope: Scope) -> Value | None:
     """Translate TRY.  It catches only the errors of an outermost cast."""
     if len(nodes) != 1 or not isinstance(node := nodes[0], exp.Cast):
@@ -336,7 +335,6 @@ _OF_NODES: dict[str, Callable[[Sequence[exp.Expr], Scope], Value | None]] = {
     **{name: partial(_by_formats, name) for name in ("strptime", "try_strptime")},
     "struct_pack": packed_struct,
     "struct_insert": lambda nodes, scope: packed_struct(nodes[1:], scope, fields(scope.value(nodes[0]))) if nodes else None,
-    "map": _map,
     "try": _tried,
 }
 """The functions that need their arguments as they are written.  Each returns None for other forms."""

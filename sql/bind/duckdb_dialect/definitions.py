@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 
 from dsdb.sql.bind.duckdb_dialect.scope import Translation, Wanted
+from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.dialects import TABLE_NAME
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import MASKED_NAME, masked, substituted, unquoted, written
@@ -28,9 +29,10 @@ _NO_COLUMN = r"(?!(?:constraint|primary|unique|check|foreign|exclude|like|index|
 _TABLE = re.compile(
     rf"(?:create\s+(?P<options>(?:\w+\s+){{0,3}}?)|alter\s+)table\s+(?P<if>if\s+not\s+exists\s+)?(?P<table>{TABLE_NAME})\s*", re.IGNORECASE
 )
-_COLUMN = re.compile(rf"\s*(?:add\s+(?:column\s+)?+)?+{_NO_COLUMN}(?!if\b)(?P<name>{MASKED_NAME})\s+", re.IGNORECASE)
+_COLUMN = re.compile(rf"\s*(?:add\s+(?:column\s+)?)?{_NO_COLUMN}(?!(?:if|add|column)\b)(?P<name>{MASKED_NAME})\s+", re.IGNORECASE)
 _NEW_TYPE = re.compile(rf"\s*alter\s+(?:column\s+)?{MASKED_NAME}\s+(?:set\s+data\s+)?type\s+", re.IGNORECASE)
 _TYPE = re.compile(rf"\b(?:{'|'.join(_TYPES)})\b(?!\s*(?:[(.]|precision\b))", re.IGNORECASE)
+_NESTED_TYPE = re.compile(r"(?:struct|map|union)\s*\(", re.IGNORECASE)
 _NEW_NAME = re.compile(rf"(rename\s+(?:column\s+)?{_NO_COLUMN}{MASKED_NAME}\s+to\s+)(\w+)", re.IGNORECASE)
 _LISTS = (
     rf"\b(?:into|on|references)\s+(?!identity\b)(?P<table>{TABLE_NAME})\s*(?:using\s+\w+\s*)?\((?P<names>[^()]*)\)",
@@ -51,8 +53,10 @@ def adapted(text: str, translation: Translation) -> list[str]:
     table, is_new = written(text, head, "table"), head["options"] is not None
     starts = list(_item_starts(words, head.end() + is_new)) if not is_new or words.startswith("(", head.end()) else []
     columns = [found for at in starts if (found := _COLUMN.match(words, at)) and (is_new or found[0].split()[0].lower() == "add")]
-    places = {found.end() for found in (*columns, *[_NEW_TYPE.match(words, at) for at in starts]) if found}
-    names = [name for found in columns if (name := found["name"])[0] != '"' and name != unquoted(name)]
+    places = [each.end() for each in (*columns, *[_NEW_TYPE.match(words, at) for at in starts]) if each]
+    if any(_NESTED_TYPE.match(words, at) for at in places):
+        raise refusal("a column of type STRUCT, MAP or UNION")
+    names = [name for name in [each["name"] for each in columns] if name[0] != '"' and name != unquoted(name)]
     if names and head["if"] and translation.ask(f"SELECT 1 WHERE to_regclass({quoted_text(table)}) IS NOT NULL", Wanted.ROWS):
         names = []
     if names and is_new and "." not in head["table"]:

@@ -274,6 +274,13 @@ def _map(node: exp.ToMap, scope: Scope) -> Value:
     return map_of([scope.value(each.this) for each in pairs], [scope.value(each.expression) for each in pairs])
 
 
+def _map_of_lists(node: exp.Map, scope: Scope) -> Value:
+    lists = [list(map(scope.value, each.expressions)) for each in map(node.args.get, ("keys", "values")) if isinstance(each, exp.Array)]
+    if len(lists) != 2 or len(lists[0]) != len(lists[1]):
+        raise refusal("this form of MAP")
+    return map_of(lists[0], lists[1])
+
+
 def _trim(node: exp.Trim, scope: Scope) -> Value:
     return called({"LEADING": "ltrim", "TRAILING": "rtrim"}.get(node.text("position"), "trim"), *_parts(node, scope, "this", "expression"))
 
@@ -314,6 +321,7 @@ _RULES: dict[type, Callable[[Any, Scope], Value]] = {
     exp.Array: _array,
     exp.Bracket: _subscript,
     exp.Struct: lambda node, scope: packed_struct(node.expressions, scope),
+    exp.Map: _map_of_lists,
     exp.ToMap: _map,
     exp.Extract: lambda node, scope: called("date_part", string(node.name), scope.value(node.expression)),
     exp.AtTimeZone: lambda node, scope: called("timezone", *_parts(node, scope, "zone", "this")),
