@@ -19,6 +19,11 @@ PROBE_ROWS = 32
 """Rows that are read or made while their size is unknown."""
 
 
+def message_bytes(columns: int) -> int:
+    """Return the size of a client's messages with rows.  Each column of each message has a fixed cost, so wide tables get larger ones."""
+    return MESSAGE_BYTES * min(1 + columns // 256, 4)
+
+
 def pieces(rows: range, size_of: Callable[[range], int], bytes_max: int, rows_max: int = sys.maxsize) -> Iterator[range]:
     """Cut rows into pieces of equal length, and cut again those that are too large.  size_of: returns the bytes of some rows."""
     count = len(rows)

@@ -126,15 +126,16 @@ class TableSource:
 
         self.rows_sent = 0
         batches = self._reader if self._table is None else self._table.to_batches()
+        bytes_max = batch_sizes.message_bytes(len(self.columns))
         try:
             for batch in batches:
-                for part in batch_sizes.cut(batch, batch_sizes.MESSAGE_BYTES):
+                for part in batch_sizes.cut(batch, bytes_max):
                     if self._truncates:
                         part = pa.record_batch([with_leaves(each, without_nanoseconds) for each in part.columns], part.schema.names)
                     with translating_sql_errors():
                         plain = convert_batch(part, self.columns, self._schema, first_row=self.rows_sent + 1, what=self.what)
                     # Converting dictionaries to plain text may have enlarged the batch.
-                    yield from batch_sizes.cut(plain, batch_sizes.MESSAGE_BYTES)
+                    yield from [plain] if plain.schema.equals(part.schema) else batch_sizes.cut(plain, bytes_max)
                     self.rows_sent += part.num_rows
         except (pa.ArrowException, OSError) as error:
             raise DataError(f"{self.what} cannot be read behind row {self.rows_sent}: {error}", sqlstate="22000") from error

@@ -79,6 +79,12 @@ def test_a_function_that_is_written_as_a_column_gets_the_whole_row(connection: C
         assert connection.execute(f"SELECT f.whole FROM {source} f WHERE n = 0", parameters).fetchall() == [(f"(0,{'0' * 1600})",)]
 
 
+def test_a_wide_file_is_sent_in_few_messages() -> None:
+    pq.write_table(pa.table({f"c{n}": ROWS["n"][:600] for n in range(800)}), "wide.parquet", use_dictionary=False)
+    _, [given] = with_files("FROM 'wide.parquet'")
+    assert [len(piece) for piece in given.source.pieces()] == [600]
+
+
 def test_a_string_in_from_names_a_file_unless_a_table_has_that_name(connection: Connection) -> None:
     assert connection.execute("SELECT * FROM 'Small.csv'").fetchall() == [(1, "x"), (2, "y")]
     assert connection.execute("SELECT to_json(f)::text FROM t, 'Small.csv' f WHERE a = n + 1").fetchall() == [('{"a":2,"b":"y"}',)]
