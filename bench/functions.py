@@ -97,7 +97,9 @@ def _time_calls(servers: Sequence[Server], calls: Sequence[str], turns: int) -> 
     ratios, wrong = {}, []
     for call in calls:
         query = f"SELECT {call} FROM facts" if call in AGGREGATES else f"SELECT max(x) FROM (SELECT {call} AS x FROM facts) calls"
-        (own_s, own), (peer_s, peer) = (server.measure(query, turns) for server in servers)
+        (own_s, own), (peer_s, peer) = (server.measure(query, 1) for server in servers)
+        if turns > 1 and own_s > peer_s * FUNCTION_GOAL / 2:
+            own_s, peer_s = (min(first_s, server.measure(query, turns - 1)[0]) for server, first_s in zip(servers, (own_s, peer_s)))
         ratios[call] = _ratio(call, own_s, peer_s)
         if not (math.isclose(own, peer) if isinstance(own, float) else own == peer):
             wrong.append(f"{call} is {own!r}, and in PostgreSQL {peer!r}")
@@ -108,7 +110,9 @@ def _time_calls(servers: Sequence[Server], calls: Sequence[str], turns: int) -> 
 
 @click.command()
 @click.option("--rows", type=click.IntRange(min=1), default=ROWS, show_default=True, help="Of the table. The result has twice as many.")
-@click.option("--turns", type=click.IntRange(min=1), default=TURNS, show_default=True)
+@click.option(
+    "--turns", type=click.IntRange(min=1), default=TURNS, show_default=True, help="A call within half of the goal runs only once."
+)
 @click.option("--call", "calls", multiple=True, help="Any expression over the table, such as 'cbrt(f)'. Default: 100 common ones.")
 def main(rows: int, turns: int, calls: Sequence[str]) -> None:
     """Print the processor times of dsdb and PostgreSQL, and their ratio."""

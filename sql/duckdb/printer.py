@@ -28,7 +28,7 @@ from dsdb.sql.duckdb.evaluation_order import (
     filtered_call,
     has_guard,
 )
-from dsdb.sql.duckdb.fast_paths import FAST_PATHS
+from dsdb.sql.duckdb.fast_paths import FAST_PATHS, PLAIN_FAST_PATHS
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
@@ -59,12 +59,12 @@ from dsdb.sql.functions.decimals import (
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
 from dsdb.sql.functions.python_udfs import duckdb_message
-from dsdb.sql.functions.short_decimals import duckdb_plain_call
+from dsdb.sql.functions.short_decimals import duckdb_plain_call, with_short_division
 from dsdb.sql.functions.sort_keys import duckdb_equality_key, duckdb_first_of_keys, duckdb_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
 from dsdb.sql.ir.properties import is_flat, is_group_aggregate
 from dsdb.sql.ir.relational import Derived, Output, Quantified, Relational, Select, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.ir.rewriting import has_query, rewritten, with_columns, with_draws_as_columns
+from dsdb.sql.ir.rewriting import has_query, nodes_in, rewritten, with_columns, with_draws_as_columns
 from dsdb.sql.ir.scalars import (
     ORDER_COMPARATORS,
     TESTED,
@@ -107,10 +107,12 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.ir.sharing import is_evaluated_apart
 from dsdb.sql.text.characters import is_digits
+from dsdb.sql.types.builtin.times import DUCKDB_CLOCK
 from dsdb.sql.types.duckdb_operands import Operand, PrintedCall, constant_operand, invoked, once, render_constant, typed
 from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import INTERVAL_MICROSECONDS_MAX, INTERVAL_TOO_LONG
 
 SUMMED_PRECISION_MAX = 26
 """Sums of values with up to so many digits fit DuckDB's DECIMAL."""
@@ -118,7 +120,14 @@ SUMMED_PRECISION_MAX = 26
 
 def duckdb_output(column_sql: str, type_: SqlType) -> str:
     """Print an output column, cast to its type so that Arrow has it too."""
-    return f"CAST({column_sql} AS {duckdb_type(type_)})"
+    text = f"CAST({column_sql} AS {duckdb_type(type_)})"
+    return once(_fitting_interval, text) if type_.name is TypeName.INTERVAL else text
+
+
+def _fitting_interval(span: str) -> str:
+    """Print the check that Arrow can hold an interval.  DuckDB would let its nanoseconds wrap around."""
+    is_long = f"abs({DUCKDB_CLOCK.format(span)}) > {INTERVAL_MICROSECONDS_MAX}"
+    return f"CASE WHEN {is_long} THEN error('[22008] {INTERVAL_TOO_LONG}') ELSE {span} END"
 
 
 def duckdb_sql(bound: Scalar) -> str:
@@ -304,7 +313,13 @@ def _render_folded(node: Call) -> str:
 def _plain_call_sql(node: Call, function: str, operands: Sequence[Operand]) -> str:
     overload = node.overload
     values = [duckdb_cast(each, each.type, NUMERIC) if overload.argument(at) == "numeric" else each for at, each in enumerate(operands)]
-    return duckdb_plain_call(function, overload.short_rule, values) if overload.result == "numeric" else f"{function}({', '.join(values)})"
+    if (fast_path := PLAIN_FAST_PATHS.get(overload.key)) is not None and (faster := fast_path(*values)) is not None:
+        return faster
+    if overload.result != "numeric":
+        return f"{function}({', '.join(values)})"
+    text = duckdb_plain_call(function, overload.short_rule, values)
+    divides_rows = overload.name == "/" and not any(isinstance(each, AggregateCall | DuckdbText | SubQuery) for each in nodes_in(node))
+    return with_short_division(text) if divides_rows else text
 
 
 def _render_operands(node: Call, print_: Render) -> list[Operand]:

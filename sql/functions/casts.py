@@ -14,6 +14,7 @@ Not here: the casts of each type (`dsdb.sql.types.builtin`); literals of type UN
 from functools import partial
 from typing import Any
 
+from dsdb.sql.functions.json.columns import as_jsonb
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.rows.casts import cannot_cast_row, row_cast
 from dsdb.sql.types.sql_type import (
@@ -118,7 +119,8 @@ def _define_cast_udfs() -> dict[tuple[TypeName, TypeName], str]:
 
     def define(source: SqlType, target: SqlType, shown: object) -> None:
         cast = cast_function(source, target) or (lambda value: value)
-        names[source.name, target.name] = define_udf(f"{source} to {shown}", [source], target, cast)
+        on_columns = as_jsonb if target.name is TypeName.JSONB and source.name in (TypeName.TEXT, TypeName.JSON) else None
+        names[source.name, target.name] = define_udf(f"{source} to {shown}", [source], target, cast, on_columns=on_columns)
 
     for name, definition in DEFINITIONS.items():
         if not (definition.is_text or definition.is_generic or name is TypeName.UNKNOWN):

@@ -6,7 +6,7 @@ These are column functions (`python_udfs.ColumnFunction`).  They return None if 
 """
 
 from collections.abc import Callable
-from decimal import ROUND_CEILING, ROUND_DOWN, ROUND_FLOOR, ROUND_HALF_UP
+from decimal import ROUND_CEILING, ROUND_DOWN, ROUND_FLOOR, ROUND_HALF_UP, Decimal
 from typing import Any, NamedTuple, TypeAlias
 
 import numpy as np
@@ -14,6 +14,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.errors import SqlError
 
 with deferrable_imports():
     import pyarrow.compute as pc
@@ -34,6 +35,8 @@ _WIDE_POWERS = pa.Array.from_buffers(
 )
 """Made from bytes, because `pa.array` would import pandas."""
 _POWERS = 10 ** np.arange(19, dtype=np.int64)
+_LONG_POWERS = np.array([float(10**power) for power in range(23)], np.longdouble)
+"""All are exact, also where a long double is only a double."""
 _DIVISOR_DIGITS_MAX = 17
 _STEP_DIGITS = 14
 """Digits of a quotient that one step of the long division finds.  A double estimates so many to within one unit."""
@@ -122,10 +125,14 @@ def formatted(texts: pa.Array, scale: int, write: Callable[[str, bool], str]) ->
         return None
     units *= added
     lengths = np.searchsorted(_POWERS, units, "right")
-    zeros = (units % _POWERS[1 : scale + 1, None] == 0).sum(axis=0)
-    shapes, places = np.unique((lengths * len(_POWERS) + zeros) * 2 + ((numbers < 0) & (units > 0)), return_inverse=True)
+    # NumPy divides much faster by one number than by an array, and than it finds remainders.
+    heads = np.array([units // power for power in _POWERS[: max(lengths.max(), scale) + 1]])
+    zeros = (heads[1 : scale + 1] * _POWERS[1 : scale + 1, None] == units).sum(axis=0)
+    shapes = (lengths * len(_POWERS) + zeros) * 2 + ((numbers < 0) & (units > 0))
+    is_used = np.bincount(shapes) > 0
+    places = (is_used.cumsum() - 1)[shapes]
     layouts = []
-    for shape in shapes.tolist():
+    for shape in np.flatnonzero(is_used).tolist():
         length, final_zeros = divmod(shape // 2, len(_POWERS))
         digits = "".join([chr(at) if final_zeros < at <= length else "0" for at in range(max(length, scale + 1), 0, -1)])
         layouts.append(write(f"{digits[:-scale]}.{digits[-scale:]}" if scale else digits, bool(shape % 2)))
@@ -133,7 +140,9 @@ def formatted(texts: pa.Array, scale: int, write: Callable[[str, bool], str]) ->
     bounds = np.frombuffer(offsets, np.int32, len(texts) + 1)
     chars = np.frombuffer(data, np.uint8, bounds[-1]).copy()
     marks = np.flatnonzero(chars < ord(" "))
-    chars[marks] = np.repeat(units, np.diff(bounds))[marks] // _POWERS[chars[marks] - 1] % 10 + ord("0")
+    numerals = (heads[:-1] - heads[1:] * 10 + ord("0")).astype(np.uint8).T
+    starts = np.repeat(np.arange(len(texts)) * numerals.shape[1] - 1, np.diff(bounds))
+    chars[marks] = numerals.take(starts[marks] + chars[marks])
     return pa.Array.from_buffers(pa.string(), len(texts), [valid, offsets, pa.py_buffer(chars)])
 
 
@@ -186,3 +195,64 @@ def _next_digits(rests: Integers, divisors: Integers, counts: Integers) -> tuple
     # Both products wrap around, but their difference is within two divisors of zero, and so exact.
     errors, rests = np.divmod(rests * _POWERS[counts] - estimates * divisors, divisors)
     return estimates + errors, rests
+
+
+# ---- Roots, logarithms and powers ----
+
+Floats: TypeAlias = npt.NDArray[Any]
+Estimate: TypeAlias = tuple[Floats, Floats, Floats]
+"""Long doubles near the results; bounds of their errors, in multiples of the machine epsilon; the least scales, or NaN if in doubt."""
+
+
+def estimated(estimate: Callable[..., Estimate], exact: Callable[..., Decimal], *operands: pa.Array) -> pa.Array | None:
+    """Compute a function with long doubles.  `exact` takes the rows whose last digit the error could change [Ziv, 1991]."""
+    given = [each for texts in operands if (each := _parsed(texts, len(_POWERS) - 1)) is not None]
+    if len(given) < len(operands):
+        return None
+    with np.errstate(all="ignore"):
+        values, errors, least = estimate(*[each.digits.cast(pa.int64()).to_numpy() / _LONG_POWERS[each.scales] for each in given])
+        is_sure = np.abs(least) < len(_LONG_POWERS)
+        scales = np.maximum.reduce([np.where(is_sure, least, 0).astype(np.int64), *[each.scales for each in given]])
+        scaled = np.abs(values) * _LONG_POWERS[scales]
+        units = np.rint(scaled)
+        is_sure &= (units < 1e18) & (np.abs(scaled - units) + errors * _LONG_POWERS[scales] * np.finfo(np.longdouble).eps < 0.5)
+        digits = units.astype(np.int64) * is_sure
+        texts = _spelled(pa.array(digits).cast(pa.string()), scales, (values < 0) & (digits > 0), *operands)
+    is_left = pa.array(~(is_sure | _has_null(*operands)))
+    try:
+        rest = [f"{exact(*map(Decimal, row)):f}" for row in zip(*[each.filter(is_left).to_pylist() for each in operands])]
+    except SqlError:
+        return None
+    return pc.replace_with_mask(texts, is_left, pa.array(rest, pa.string()))
+
+
+def _whole(estimates: Floats) -> Floats:
+    """Truncate numbers.  Those that a small error could move across an integer give NaN."""
+    low, high = np.trunc(estimates - 1e-9), np.trunc(estimates + 1e-9)
+    return np.where(low == high, low, np.nan)
+
+
+def near_root(values: Floats) -> Estimate:
+    """Estimate `decimals.square_root`."""
+    roots = np.sqrt(values)
+    weights = _whole(np.log10(values.astype(float)) / GROUP + DIGITS_MAX) - DIGITS_MAX
+    return roots, 2 * roots, SIGNIFICANT_MIN - 1 - 2 * weights
+
+
+def near_logarithm(function: Callable[[Floats], Floats], values: Floats) -> Estimate:
+    """Estimate the natural or decimal logarithm.  Near 1, its scale follows another rule."""
+    results, sizes = function(values), np.abs(np.log(values.astype(float)))
+    return results, 1 + 2 * np.abs(results), np.where(sizes > 0.11, SIGNIFICANT_MIN - _whole(np.log10(sizes)), np.nan)
+
+
+def near_exponential(values: Floats) -> Estimate:
+    """Estimate `decimals.exponential`."""
+    results = np.exp(values)
+    return results, results * (3 + np.abs(values)), SIGNIFICANT_MIN - _whole(values.astype(float) / np.log(10))
+
+
+def near_power(bases: Floats, exponents: Floats) -> Estimate:
+    """Estimate `decimals.power` for exponents with a fraction."""
+    results, digits = bases**exponents, exponents.astype(float) * np.log10(bases.astype(float))
+    scales = np.where(exponents == np.rint(exponents), np.nan, SIGNIFICANT_MIN - _whole(digits))
+    return results, results * (3 + np.abs(exponents) + 2 * np.abs(digits)), scales

@@ -67,6 +67,10 @@ DUCKDB_MACROS = (
     # With a sign and a point, 13 digits have 15 characters.
     f"""numeric_key_of_short(a) AS invoke(lambda k: CASE WHEN abs(k >> 4) < {10 ** (_KEY_CHARS - 2)}
         THEN numeric_short_key(short_value(k)) END, a)""",
+    # Orders the numbers of one sign by their magnitude.  The text follows one character, which counts the digits before the point.
+    """numeric_ranked(a, negative) AS invoke(lambda t, base: chr(CAST(CASE WHEN starts_with(t, '-') THEN base ELSE 200000 END
+        + coalesce(nullif(strpos(t, '.'), 0), CASE WHEN t = 'NaN' THEN 9001 WHEN ends_with(t, 'y') THEN 9000 ELSE strlen(t) + 1 END)
+        AS INTEGER)) || t, a, negative)""",
     # `w` digits before the point and `s` after it, then a 5 if anything was cut off.  Larger values become the largest such number.
     """numeric_cut(a, w, s) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') OR length(ltrim(split_part(a, '.', 1), '-0')) > w
         THEN (CASE WHEN a[1] = '-' THEN '-0' ELSE '0' END) || repeat('9', w) || '.' || repeat('9', s) || '5'
@@ -253,6 +257,16 @@ def duckdb_key(text: str) -> str:
     if not isinstance(text, short_decimals.PlainDecimal) or (forms := text.forms).short is None:
         return f"numeric_key({text})"
     return f"coalesce(numeric_key_of_short({forms.short}), numeric_key({forms.otherwise(forms.exact)}))"
+
+
+def duckdb_long_extreme(name: str, text: str, clause: str) -> str:
+    """Print min() or max() of a plain DECIMAL without its key, which is slow for long values.
+
+    The result is the largest magnitude with the wanted sign, or else the smallest magnitude.
+    """
+    ranked = f"numeric_ranked({text}, {300_000 if name == 'min' else 100_000})"
+    chosen = f"substr(CASE WHEN contains({{0}}, '-') = {name == 'min'} THEN {{0}} ELSE {{1}} END, 2)"
+    return once(chosen.format, f"max({ranked}){clause}", f"min({ranked}){clause}")
 
 
 def duckdb_compared(plain: str, other: SqlType) -> str:

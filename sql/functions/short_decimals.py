@@ -52,11 +52,11 @@ SHORT_MACROS = (
     f"""short_number(a) AS invoke(lambda x:
         CAST(x >> 4 AS DECIMAL(19,0)) * CAST(1 / short_power(x & 15) AS DECIMAL({SCALE_MAX + 1},{SCALE_MAX})), a)""",
     # A number's first group of four digits, plus 20,000 times its position.  Zero has neither.
-    """short_lead(a) AS invoke(lambda v, x: CASE WHEN v >= 1 AND v < 1e4 THEN floor(v)
+    """short_lead_of(n, unit) AS invoke(lambda v, d, p: CASE WHEN v >= 1 AND v < 1e4 THEN floor(v)
         WHEN v >= 1e12 THEN NULL WHEN v >= 1e8 THEN floor(v / 1e8) + 40000 WHEN v >= 1e4 THEN floor(v / 1e4) + 20000
-        WHEN v >= 1e-4 THEN floor(abs(short_digits(x)) * 1e4 / short_power(x & 15)) - 20000
-        WHEN v >= 1e-8 THEN floor(abs(short_digits(x)) * 1e8 / short_power(x & 15)) - 40000
-        WHEN v = 0 THEN 0 END, abs(short_value(a)), a)""",
+        WHEN v >= 1e-4 THEN floor(d * 1e4 / p) - 20000 WHEN v >= 1e-8 THEN floor(d * 1e8 / p) - 40000
+        WHEN v = 0 THEN 0 END, abs(n) / unit, abs(n), unit)""",
+    "short_lead(a) AS invoke(lambda m, u: short_lead_of(m, u), short_digits(a), short_power(a & 15))",
     # The scale of `decimals.quotient`, if that is 12, 16 or 20.
     """short_quotient_scale(a, b) AS invoke(lambda w: CASE WHEN w BETWEEN -1 AND 1 THEN 16 - 4 * w END,
         CAST(floor((short_lead(a) - short_lead(b) - 0.5e0) / 20000e0) AS BIGINT))""",
@@ -70,6 +70,18 @@ SHORT_MACROS = (
         * CAST('1e-20' AS DECIMAL(21,20)) END,
         short_digits(a) * short_power(greatest((b & 15) - (a & 15), 0)), short_digits(b) * short_power(greatest((a & 15) - (b & 15), 0)),
         scale)""",
+    # The text of a quotient, by a long division in two steps.  Each finds half of the scale's digits, so many as `step` has zeros.
+    """short_divided(minus, n, d, step) AS invoke(lambda m, whole, r, divisor, s: invoke(lambda head, high, low:
+        head || '.' || substr(CAST(high AS VARCHAR), 2) || substr(CAST(low AS VARCHAR), 2),
+        CASE WHEN m THEN '-' || whole ELSE CAST(whole AS VARCHAR) END, r // divisor + s,
+        nullif((r % divisor * s + (divisor >> 1)) // divisor, s) + s), minus, n // d, n % d * step, d, step)""",
+    """short_quotient_text(a, b) AS invoke(lambda x, y: invoke(lambda dx, px, dy, py: invoke(lambda nx, ny, half:
+        CASE WHEN abs(nx) < 1e15 AND abs(ny) * half BETWEEN 1 AND 9e18 THEN invoke(lambda g, i, j, k: short_divided(g, i, j, k),
+            nx * ny < 0, CAST(abs(nx) AS BIGINT), CAST(abs(ny) AS BIGINT), CAST(half AS BIGINT)) END,
+        dx * ceil(py / px), dy * ceil(px / py),
+        invoke(lambda w: CASE w WHEN 0 THEN 1e8 WHEN -1 THEN 1e10 WHEN 1 THEN 1e6 WHEN -2 THEN 1e12 END,
+            floor((short_lead_of(dx, px) - short_lead_of(dy, py) - 0.5e0) / 20000e0))),
+        short_digits(x), short_power(x & 15), short_digits(y), short_power(y & 15)), a, b)""",
     # With 10^scale added, the digits after the point keep their leading zeros.
     """short_text(a) AS invoke(lambda x: CASE WHEN x & 15 = 0 THEN CAST(x >> 4 AS VARCHAR) ELSE invoke(lambda minus, d, p:
         concat(CASE WHEN minus THEN '-' END, d // p, '.') || substr(CAST(d % p + p AS VARCHAR), 2),
@@ -163,6 +175,19 @@ def duckdb_plain_call(function: str, rule: ShortRule | None, arguments: Sequence
     if function == DIVIDE and len(shorts := tuple([each.short for each in given if each.short])) == 2:
         return _with_forms(text, Forms(None, text, operands, shorts))
     return long_decimal(text)
+
+
+def with_short_division(text: str) -> str:
+    """Print a quotient so that DuckDB divides short values.  That takes longer to plan, so it pays only for many rows."""
+    if not (forms := forms_of(text)).divided:
+        return text
+    return _with_forms(f"coalesce(short_quotient_text({', '.join(forms.divided)}), {forms.otherwise(forms.exact)})", forms)
+
+
+def whole_quotient(arguments: Sequence[str]) -> str | None:
+    """Print the short form of div()."""
+    dividend, divisor = [forms_of(argument).short for argument in arguments]
+    return dividend and divisor and _rounded_quotient("trunc", 0, dividend, divisor)
 
 
 def by_template(template: str) -> ShortRule:

@@ -12,14 +12,15 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.functions.arrays.duckdb_calls import duckdb_array_key
-from dsdb.sql.functions.decimals import duckdb_key
+from dsdb.sql.functions.decimals import duckdb_key, duckdb_long_extreme
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import duckdb_row_key, ordered_bytes
+from dsdb.sql.functions.short_decimals import PlainDecimal
 from dsdb.sql.types.builtin.documents import collated_key
 from dsdb.sql.types.collation import collation_key
 from dsdb.sql.types.duckdb_operands import PrintedCall, once
-from dsdb.sql.types.sql_type import BOOL, BYTEA, DEFINITIONS, TEXT, SqlType
+from dsdb.sql.types.sql_type import BOOL, BYTEA, DEFINITIONS, NUMERIC, TEXT, SqlType
 
 _KEY_UDFS = {
     name: define_udf(f"{definition.sql_name} key", [SqlType(name)], BYTEA, key)
@@ -85,4 +86,6 @@ def duckdb_extreme(name: str, argument: str, type_: SqlType, clause: str = "") -
     """Print min() or max()."""
     if not type_.has_sort_key and not type_.is_array:
         return f"{name}({argument}){clause}"
+    if type_ == NUMERIC and isinstance(argument, PlainDecimal) and argument.forms.short is None:
+        return duckdb_long_extreme(name, argument, clause)
     return f"arg_{name}({argument}, {duckdb_sort_key(argument, type_)}){clause}"

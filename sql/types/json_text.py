@@ -114,6 +114,17 @@ def normalised(text: str) -> str:
         ) from None
 
 
+def all_normalised(texts: list[str]) -> list[bytes] | None:
+    """Do the same for many short texts, in less time.  None if one is long, or may be wrong."""
+    if max(map(len, texts), default=0) > min(_DIGITS_MAX, JSONB_DEPTH_MAX) or "\\u0000" in "".join(texts):
+        return None
+    try:
+        _order_keys(values := list(map(_read_texts, texts)))
+        return [msgspec.json.format(each, indent=0) for each in map(msgspec.json.encode, values)]
+    except (msgspec.DecodeError, RecursionError, NumericOutOfRangeError):
+        return None
+
+
 def _order_keys(value: Any) -> None:
     """Order the keys of all objects in a decoded value, in place.  It takes a whole level at once, whose objects mostly have equal keys."""
     level = [value]

@@ -56,6 +56,7 @@ PLAIN_SCALE_MAX = 16_383
 """Most digits before and after the decimal point of an unbounded decimal, as in PostgreSQL."""
 INTERVAL_MICROSECONDS_MAX = (2**63 - 1) // 1000
 """Limit of an interval's microseconds, some 292 years, because they are stored as 64-bit nanoseconds.  Months and days are separate."""
+INTERVAL_TOO_LONG = "interval out of range: its hours, minutes and seconds exceed 292 years"
 
 
 class LayoutColumn(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -255,6 +256,8 @@ def _check_times(values: Sequence[Any]) -> None:
 
 def _to_month_day_nano(value: Any) -> pa.MonthDayNano:
     months, days, microseconds = value
+    if abs(microseconds) > INTERVAL_MICROSECONDS_MAX:
+        raise ValueRangeError(INTERVAL_TOO_LONG)
     return pa.MonthDayNano((months, days, microseconds * 1000))
 
 

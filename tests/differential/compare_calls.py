@@ -14,7 +14,7 @@ from collections.abc import Sequence
 
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.types.sql_type import TypeName
-from tests.differential.edges import is_left_out, is_newer_number
+from tests.differential.edges import is_beyond_arrow, is_left_out, is_newer_bucket, is_newer_number
 from tests.differential.evaluators import REFUSED, STATEMENT_EXPRESSIONS, Answer, ByKey, Cell, Constants, InPostgres, OverRows, Tables
 from tests.differential.every_call import Case, calls, casts, comparisons, edge_rows, text_rows
 from tests.differential.peers import EXECUTORS, Dsdb, Postgres
@@ -91,6 +91,8 @@ class Comparison:
             values = [self.texts[case.table][key][name] for name in case.columns] if outcome == "different" else []
             if way == "PostgreSQL" and is_newer_number(values, ours.type, cell.sqlstate):
                 outcome = "left out"
+            if way == "PostgreSQL" and values and case.name.startswith("width_bucket(float8") and is_newer_bucket(values, cell.value):
+                outcome = "left out"
             self.counts[f"{way}: {outcome}"] += 1
             if outcome == "different" and not shown:
                 shown = True
@@ -100,6 +102,8 @@ class Comparison:
         if mine.sqlstate == theirs.sqlstate and (mine.sqlstate or _same(mine.value, theirs.value, type_)):
             return "same"
         if REFUSED in (theirs.sqlstate if way != "PostgreSQL" else "", mine.sqlstate):
+            return "refused"
+        if way != "PostgreSQL" and type_ is TypeName.INTERVAL and is_beyond_arrow(mine.value, theirs.sqlstate):
             return "refused"
         if type_ is None and theirs.value is None and not theirs.sqlstate:
             return "same"  # an error that affects every row is found before any row is read, even if all values are NULL

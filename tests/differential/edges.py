@@ -5,12 +5,15 @@ Each returns at most one row, so that there is no question of which error comes 
 
 from __future__ import annotations
 
+import math
 import pathlib
 import re
 from collections.abc import Iterator, Sequence
 
 from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.times.time_format import parse_interval
+from dsdb.storage.encoding.row_arrow import INTERVAL_MICROSECONDS_MAX
 from tests.differential.queries import Query
 
 LEFT_OUT = {
@@ -25,7 +28,6 @@ LEFT_OUT = {
 LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"over rows: /\(float.*: value for 22012", "NaN / 0: the engine looks at the divisor first"),
     (r"(over rows|constants): (~|regexp_).*: value for 2201B", "a pattern that is no expression is an error even if every text is NULL"),
-    (r"over rows: make_interval.*: value for 22008", "Arrow counts an interval's clock time in nanoseconds: up to 292 years"),
     (r"PostgreSQL: .*(float|real|double).*: value for 22003", "arithmetic that underflows gives 0, on every path"),
     (r"PostgreSQL: @[?@].* for 42883", "a path is a text in dsdb, and has a type of its own in PostgreSQL"),
     (r"PostgreSQL: (cast .* to|text input of) name: value for value", "a name of more than 63 bytes is kept whole"),
@@ -52,6 +54,19 @@ def is_left_out(name: str, way: str, mine: str = "", theirs: str = "") -> bool:
     """Return whether a difference is known, by expression, evaluator and SQLSTATEs."""
     shown = f"{way}: {name}: {mine or 'value'} for {theirs or 'value'}"
     return any(re.search(pattern, shown) for pattern, _ in LEFT_OUT_CALLS)
+
+
+def is_beyond_arrow(interval: str | None, sqlstate: str) -> bool:
+    """Tell whether an interval is refused because Arrow cannot hold its clock time, which is a documented limit."""
+    return sqlstate == "22008" and interval is not None and abs(parse_interval(interval)[2]) > INTERVAL_MICROSECONDS_MAX
+
+
+def is_newer_bucket(texts: Sequence[object], bucket: str | None) -> bool:
+    """Tell whether PostgreSQL 15 overflows in width_bucket, or rounds a value out of its bounds.  Version 16 has corrected both."""
+    if bucket is None:
+        return False
+    value, low, high, count = [float(str(text)) for text in texts]
+    return min(low, high) < value < max(low, high) and (int(bucket) > count or math.isinf(count * (high - low)))
 
 
 def is_newer_number(texts: Sequence[object], type_: TypeName | None, sqlstate: str) -> bool:

@@ -40,6 +40,8 @@ _INT_CAST = deferrable_pattern(r"(?:::| AS )int(?:eger|4)?\b", re.IGNORECASE)
 _FORMAT_OF_PATTERNS = 5
 _ROW_BETWEEN = deferrable_pattern(r"\)\s*(?:NOT\s+)?BETWEEN\s*(?:A?SYMMETRIC\s*)?(?:[(\s]*ROW\s*\(|\([^,]*,)", re.IGNORECASE)
 """bc673a44 compared such rows as whole values, in which a NULL field is the greatest."""
+_BUCKET = deferrable_pattern("width_bucket", re.IGNORECASE)
+"""bc673a44 put some values at the edge of a bucket into its neighbour."""
 _FORMAT_OF_ROW_BETWEEN = 6
 
 
@@ -79,7 +81,7 @@ def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodi
 
 def _format_of_correction(table: TableDescriptor, index: IndexDescriptor, bodies: list[str]) -> int:
     """Return the last format in which results that an index needs were corrected; 0 if there is none."""
-    if any(map(_ROW_BETWEEN.search, [*_texts(index), *bodies])):
+    if any(_ROW_BETWEEN.search(text) or _BUCKET.search(text) for text in [*_texts(index), *bodies]):
         return _FORMAT_OF_ROW_BETWEEN
     return _FORMAT_OF_PATTERNS if _has_corrected_patterns(table, index, bodies) else 0
 

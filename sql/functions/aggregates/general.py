@@ -19,6 +19,7 @@ from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.sort_keys import duckdb_extreme
+from dsdb.sql.types.builtin.times import DUCKDB_CLOCK, DUCKDB_MONTHS
 from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import BIGINT, INTERVAL
 from dsdb.storage.datum import INT64_MAX
@@ -45,9 +46,7 @@ def _extreme(name: str, call: PrintedCall) -> str:
     return duckdb_extreme(name, call.operands[0], call.operands[0].type, call.clause)
 
 
-_MONTHS = "(datepart('year', {0}) * 12 + datepart('month', {0}))"
-_CLOCK = "(datepart('hour', {0}) * 3600000000 + datepart('minute', {0}) * 60000000 + datepart('microseconds', {0}))"
-_TOTALS = [f"CAST(sum({{d}}{part}){{c}} AS BIGINT)" for part in (_MONTHS, "datepart('day', {0})", _CLOCK)]
+_TOTALS = [f"CAST(sum({{d}}{part}){{c}} AS BIGINT)" for part in (DUCKDB_MONTHS, "datepart('day', {0})", DUCKDB_CLOCK)]
 """The months, days and microseconds of a sum of intervals."""
 _TOO_LONG = "error('[22008] interval out of range: a sum of hours exceeds 292 years; add up justify_hours() of the values')"
 _INTERVAL_SUM = (

@@ -107,7 +107,7 @@ _define_patterns_of_text()
 
 def matches_text(text: str, pattern: str, letters: str = "") -> str:
     """Return the result of regexp_matches() as JSON."""
-    return json.dumps(all_matches(text, pattern, letters), ensure_ascii=False)
+    return json.dumps(all_matches(text, pattern, letters), ensure_ascii=False, separators=(",", ":"))
 
 
 for _arguments in ("text, text", "text, text, text"):

@@ -1,4 +1,4 @@
-"""Cuts a member out of all JSON texts of an Arrow array, with one call of the parser.
+"""Functions of all JSON texts of an Arrow array.  A member is cut out of them with one call of the parser.
 
     {"a": 1.50}, {"b": 2}   ─▶   [{"a": 1.50},{"b": 2}]   ─▶   1.50, NULL
 
@@ -15,6 +15,8 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.functions.memory_limits import UNCOUNTED_CHARS
+from dsdb.sql.types.json_text import all_normalised
 
 with deferrable_imports():
     import pyarrow.compute as pc
@@ -61,3 +63,11 @@ def as_texts(parts: pa.Array) -> pa.Array | None:
         return None
     others = pc.if_else(pc.equal(parts, "null"), None, parts)
     return pc.if_else(pc.starts_with(parts, '"'), pc.utf8_slice_codeunits(parts, 1, -1), others)
+
+
+def as_jsonb(texts: pa.Array) -> pa.Array | None:
+    """Cast texts to JSONB."""
+    if len(texts) < ROWS_MIN or texts.nbytes > UNCOUNTED_CHARS or (found := all_normalised(texts.drop_null().to_pylist())) is None:
+        return None
+    values = pa.array(found, pa.binary()).view(pa.string())
+    return pc.replace_with_mask(texts.cast(pa.string()), texts.is_valid(), values) if texts.null_count else values

@@ -13,11 +13,13 @@ from decimal import ROUND_CEILING, ROUND_DOWN, ROUND_FLOOR, ROUND_HALF_UP, Decim
 from functools import partial
 from typing import Any
 
+import numpy as np
+
 from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRangeError, PowerError, SqlError, WidthBucketError
 from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.operators import checked_float, checked_integer, integer_remainder
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
-from dsdb.sql.functions.short_decimals import by_rounding, by_template
+from dsdb.sql.functions.short_decimals import by_rounding, by_template, whole_quotient
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
 from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
@@ -41,6 +43,7 @@ def _define_integers() -> None:
     )
     define("to_hex(int8) -> text", duckdb="lower(to_hex({0}))", evaluate=lambda value: f"{value & (2**64 - 1):x}")
     define("width_bucket(float8, float8, float8, int4) -> int4", duckdb="{udf}", evaluate=_width_bucket)
+    define("width_bucket(numeric, numeric, numeric, int4) -> int4", evaluate=_width_bucket)
 
 
 def _quotient(left: int, right: int) -> int:
@@ -56,24 +59,26 @@ def _factorial(value: int) -> Decimal:
     return Decimal(math.factorial(value))
 
 
-def _width_bucket(value: float, low: float, high: float, count: int) -> int:
+def _width_bucket(value: Any, low: Any, high: Any, count: int) -> int:
+    """Return the bucket of a float or a Decimal."""
     if count <= 0:
         raise WidthBucketError("count must be greater than zero")
     if math.isnan(value) or math.isnan(low) or math.isnan(high):
         raise WidthBucketError("operand, lower bound, and upper bound cannot be NaN")
-    if math.isinf(low) or math.isinf(high):
+    if low in (math.inf, -math.inf) or high in (math.inf, -math.inf):
         raise WidthBucketError("lower and upper bounds must be finite")
     if low == high:
         raise WidthBucketError("lower bound cannot equal upper bound")
-    if low > high:
-        value, low, high = -value, -low, -high
-    if value < low:
+    if value < low if low < high else value > low:
         return 0
-    if value >= high:
+    if value >= high if low < high else value <= high:
         return _check_int4(count + 1)
-    # If the difference of the bounds overflows, halve them first.
-    share = (value - low) / (high - low) if math.isfinite(high - low) else (value / 2 - low / 2) / (high / 2 - low / 2)
-    return _check_int4(int(share * count) + 1)
+    if isinstance(value, Decimal):
+        return int(EXACT.divide_int(EXACT.multiply(EXACT.subtract(value, low), count), EXACT.subtract(high, low))) + 1
+    if math.isinf(count * (high - low)):
+        value, low, high = value / 2**32, low / 2**32, high / 2**32
+    # PostgreSQL 15 computes in this order.  Since version 16, rounding cannot move a value behind the last bucket.
+    return min(int(count * (value - low) / (high - low) + 1), count)
 
 
 _check_int4 = checked_integer("int4", lambda value: value)
@@ -158,22 +163,17 @@ def _define_decimals() -> None:
         result_rule=lambda types, values: NUMERIC if types[0] == NUMERIC else decimals.decimal_of(1, 0),
         short_rule=by_template("(CAST(sign({} >> 4) AS BIGINT) * 16)"),
     )
-    for signature, function in (
-        ("div(numeric, numeric)", _whole_quotient),
-        ("sqrt(numeric)", decimals.square_root),
-        ("exp(numeric)", decimals.exponential),
-        ("ln(numeric)", decimals.natural_logarithm),
-        ("log(numeric)", partial(decimals.logarithm, Decimal(10))),
-        ("log10(numeric)", partial(decimals.logarithm, Decimal(10))),
-        ("log(numeric, numeric)", decimals.logarithm),
-        ("power(numeric, numeric)", decimals.power),
-        ("pow(numeric, numeric)", decimals.power),
-        ("^(numeric, numeric)", decimals.power),
-    ):
-        define(f"{signature} -> numeric", evaluate=function, result_rule=decimals.plain_type)
+    define("div(numeric, numeric) -> numeric", evaluate=_whole_quotient, result_rule=decimals.plain_type, short_rule=whole_quotient)
+    define("log(numeric, numeric) -> numeric", evaluate=decimals.logarithm, result_rule=decimals.plain_type)
     define("scale(numeric) -> int4", evaluate=_scale, strict=False, since=3)
     define("min_scale(numeric) -> int4", evaluate=lambda value: None if value is None else _scale(_trimmed(value)), strict=False, since=3)
     define("trim_scale(numeric) -> numeric", evaluate=_trimmed, result_rule=decimals.plain_type, since=3)
+
+
+def _define_estimated(names: str, arguments: str, exact: Callable[..., Decimal], estimate: Callable[..., decimal_columns.Estimate]) -> None:
+    on_columns = partial(decimal_columns.estimated, estimate, exact)
+    for name in names.split():
+        define(f"{name}({arguments}) -> numeric", evaluate=exact, result_rule=decimals.plain_type, on_columns=on_columns)
 
 
 def _scale(value: Decimal | None) -> int | None:
@@ -316,5 +316,10 @@ def _define_floats() -> None:
 
 
 _define_integers()
+_define_estimated("sqrt", "numeric", decimals.square_root, decimal_columns.near_root)
+_define_estimated("exp", "numeric", decimals.exponential, decimal_columns.near_exponential)
+_define_estimated("ln", "numeric", decimals.natural_logarithm, partial(decimal_columns.near_logarithm, np.log))
+_define_estimated("log log10", "numeric", partial(decimals.logarithm, Decimal(10)), partial(decimal_columns.near_logarithm, np.log10))
+_define_estimated("power pow ^", "numeric, numeric", decimals.power, decimal_columns.near_power)
 _define_decimals()
 _define_floats()

@@ -211,7 +211,12 @@ def _column_to_char(values: pa.Array, patterns: pa.Array) -> pa.Array | None:
         found = _parsed(pattern)
     except SqlSyntaxError:
         return None
-    return None if found.signs & {"RN", "EEEE", "TH", "V"} else decimal_columns.formatted(values, found.decimals, partial(_fitted, found))
+    return None if found.signs & {"RN", "EEEE", "TH", "V"} else decimal_columns.formatted(values, found.decimals, partial(_layout, pattern))
+
+
+@lru_cache(1_024)
+def _layout(pattern: str, digits: str, is_negative: bool) -> str:
+    return _fitted(_parsed(pattern), digits, is_negative)
 
 
 def _float_to_char(digits: int) -> Callable[[float, str], str]:

@@ -157,7 +157,11 @@ class _Numeric(TypeDefinition):
         if type_.scale == DECIMAL_PRECISION_MAX:
             # DuckDB omits the zero before the point if the type has no digit there.
             return f"replace(CAST({text} AS VARCHAR), '.', '0.')"
-        return text if type_.precision is None else f"CAST(CAST({text} AS DECIMAL(38,{type_.scale or 0})) AS VARCHAR)"
+        if type_.precision is None:
+            return text
+        # DuckDB holds up to 18 digits in 64 bits, which it prints much faster.
+        precision = 18 if max(type_.precision, type_.scale or 0) < 18 else DECIMAL_PRECISION_MAX
+        return f"CAST(CAST({text} AS DECIMAL({precision},{type_.scale or 0})) AS VARCHAR)"
 
 
 def _modifier(precision: int, scale: int) -> int:

@@ -210,6 +210,7 @@ class _Interval(_Clock):
 
     kind = Kind.INTERVAL
     duckdb = "INTERVAL"
+    duckdb_pattern = "-?[0-9]{1,6} (second|minute|hour|day|week|month|year)s?|([0-9]{1,6} days? )?[0-9]{2}:[0-5][0-9]:[0-5][0-9]"
     is_key_order = False
 
     def describe(self, type_: SqlType) -> str:
@@ -272,7 +273,9 @@ class _Interval(_Clock):
         return f"(to_months({value[0]}) + to_days({value[1]}) + to_microseconds(CAST({value[2]} AS BIGINT)))"
 
     def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
-        return udf
+        # DuckDB writes no plus sign after a negative part.
+        common = "CASE WHEN NOT contains(shown, '-') THEN replace(shown, 'month', 'mon') END"
+        return f"coalesce(invoke(lambda shown: {common}, CAST({text} AS VARCHAR)), {udf})"
 
 
 def _fields(type_: SqlType) -> IntervalFields:
@@ -286,7 +289,8 @@ def interval_span(value: tuple[int, int, int]) -> int:
 
 def _duckdb_text(text: str) -> str:
     """Print the cast of a date or timestamp to text.  DuckDB prints (BC) after the date, Postgres prints BC at the end."""
-    return f"regexp_replace(CAST({text} AS VARCHAR), '^(.*) \\(BC\\)(.*)$', '\\1\\2 BC')"
+    moved = "CASE WHEN contains(shown, '(') THEN replace(shown, ' (BC)', '') || ' BC' ELSE shown END"
+    return f"invoke(lambda shown: {moved}, CAST({text} AS VARCHAR))"
 
 
 # Binary forms.
@@ -408,6 +412,9 @@ def _interval_to_time(value: tuple[int, int, int]) -> int:
     return value[2] % DAY_MICROSECONDS
 
 
+DUCKDB_MONTHS = "(datepart('year', {0}) * 12 + datepart('month', {0}))"
+DUCKDB_CLOCK = "(datepart('hour', {0}) * 3600000000 + datepart('minute', {0}) * 60000000 + datepart('microseconds', {0}))"
+"""The microseconds of an interval, without its months and days."""
 TIME_MACROS = (
     "utc_timestamp(a) AS invoke(lambda t: coalesce(make_timestamp(epoch_us(t)), CAST(t AS TIMESTAMP)), a)",
     "utc_moment(a) AS invoke(lambda t: coalesce(make_timestamptz(epoch_us(t)), CAST(t AS TIMESTAMPTZ)), a)",

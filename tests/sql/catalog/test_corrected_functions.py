@@ -49,6 +49,7 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         ("(c > 'a')::text", True),
         ('lower(id::"char")', True),
         ("b::int::text", True),
+        ("width_bucket(id, 0, 100, 100)::text", True),
         ("((id, s) BETWEEN (1, 'a') AND (2, 'b'))::text", True),
         ("(ROW(s) NOT BETWEEN SYMMETRIC ROW('a'::text) AND ROW('b'::text))::text", True),
         ("(length(s) BETWEEN (id + 1) AND 9)::text", False),

@@ -10,18 +10,22 @@ import pytest
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.fast_paths import FAST_PATHS
+from dsdb.sql.duckdb.printer import duckdb_output
 from dsdb.sql.duckdb.runtime import python_functions
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.types.duckdb_operands import Operand, constant_operand
 from dsdb.storage.arrays import make_array
-from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
+from dsdb.storage.encoding.row_arrow import INTERVAL_MICROSECONDS_MAX, INTERVAL_TOO_LONG, array_to_datums, datums_to_arrow
 
 CHANCE = random.Random(1)
 TEXTS = ["ab 12", "", "c" * 17_000 + "a1", *["".join(CHANCE.choices("aabbA12 é\n\\'", k=length % 9)) for length in range(60)]]
 PATTERNS = [r"(\d+)", "[0-9]+", "a*", "(a*)(a?b)", "(a+?)(b*?)", "^(.)", "b$", "(?n)^a(.*)$", "((a)b*)", "", "(?i)É'?", "a()"]
 PATTERNS += ["a|ab", "(a)?b", "(a){0}(b)", "(a*?)(b+)", r"(a)\1", r"\ma", "("]
+PATTERNS += ["(ab|b)(a*)", "^(?:a|é) *", "(?i)a|AB", "a*(ab|b1)", "(a)|b", "[ab]|b1", r"\d|12", "a|"]
+SPANS = [(0, 45, 10**11), (14, 0, 1), (0, 1, 3), (-13, 40, -(10**11)), (-1, -59, -(10**11)), (0, 0, 0), (2**31 - 1, 2**31 - 1, 10**11)]
+SPANS += [(0, CHANCE.randint(-9, 99), CHANCE.randint(-(10**10), 10**12)) for _ in range(200)]
 BOUNDS = [(0.0, 1.0, 100), (-1e17, 1.0, 3), (1.0, 0.0, 7), (-1e308, 1e308, 9)]
 FLOATS = [0.5, math.inf, -math.inf, math.nan, *[at / 100 for at in range(-1, 102)]]
 DAYS = ["2024-02-29", "2023-02-29", "2024-2-9", " 2024-02-29", "24-02-09", "0000-01-01", "infinity", "2024-02-29 x"]
@@ -30,6 +34,25 @@ CASES = [
     ("regexp_match(text,text)", "text", TEXTS, [*zip(PATTERNS)]),
     ("regexp_replace(text,text,text)", "text", TEXTS, [("(a)(b*)", each) for each in (r"\2'\1", r"\&\\1", r"\0\x", r"\3", "\\")]),
     ("regexp_replace(text,text,text,text)", "text", TEXTS, [(each, r"<\1\&>", "gi") for each in PATTERNS]),
+    *[
+        (f"regexp_{name}(text,text)", "text", TEXTS[:2] + TEXTS[3:], [*zip(PATTERNS)])
+        for name in ("count", "substr", "instr", "split_to_array")
+    ],
+    ("regexp_split_to_array(text,text)", "text", TEXTS, [("a",)]),
+    ("ALL_MATCHES(text,text,text)", "text", TEXTS, [("(a)(b*)", "g"), ("a+", "i"), ("^a", "g"), ("(?n)^.", "g"), ("a", "?")]),
+    *[(f"justify_{name}(interval)", "interval", SPANS, [()]) for name in ("hours", "days", "interval")],
+    *[(f"{symbol}(interval,float8)", "interval", SPANS, [*zip([0.5, 2.0, -7.0, 1 / 3, 0.9999999999999])]) for symbol in "*/"],
+    ("/(interval,float8)", "interval", SPANS[:1], [*zip([2.0, 16384.0, 0.0, math.nan, math.inf])]),
+    ("date_trunc(text,interval)", "interval", SPANS[:9], [*zip(["year", "month", "day", "hour", "minute", "second", "week"])]),
+    ("make_time(int4,int4,float8)", "int4", [23, 24, -1], [(0, 0.0), (59, 59.9999999)]),
+    ("make_timestamp(int4,int4,int4,int4,int4,float8)", "int4", [2024, 2023, 0, -1], [(2, 29, 23, 59, 59.0), (13, 1, 0, 0, 0.0)]),
+    ("overlay(text,text,int4)", "text", TEXTS, [("éx", 2), ("", 2**31 - 1)]),
+    ("overlay(text,text,int4,int4)", "text", TEXTS, [("x", 1, 3), ("x", 3, -1), ("", 2**31 - 1, 2**31 - 1)]),
+    ("quote_literal(text)", "text", TEXTS, [()]),
+    ("convert_to(text,text)", "text", TEXTS, [("UTF8",), ("LATIN1",)]),
+    ("JSON_TIME(text)", "text", [f"2024-02-29{rest}" for rest in (" 01:02:03.5+00", "", " BC", " 01:02:03", " 01:02:03-05")], [()]),
+    ("KEYS(jsonb)", "jsonb", ['{"a": {"b": 1}, "é": 2}', "{}", '{"\\n": 1}', "[]"], [()]),
+    ("ELEMENT_TEXTS(jsonb)", "jsonb", ['["a", ", ", ""]', "[]", '["a", 1.50, null]', '"a"'], [()]),
     ("format(text,text...)", "text", TEXTS, [*zip(["'%s\\", "%s", "%%s", "%s%%", "%5s", "%L"])]),
     ("string_to_array(text,text)", "text", TEXTS, [*zip([" ", "aa", "é", ""])]),
     ("array_to_string(anyarray,text)", "text[]", [("a", "", "b"), (), ("",), ("", "a"), (None, "a")], [("', ",), ("",)]),
@@ -60,10 +83,10 @@ def run():
 @pytest.mark.parametrize(("key", "code", "values", "lists"), CASES)
 def test_a_fast_path_gives_the_values_and_errors_of_python(key, code, values, lists, run, monkeypatch):
     overload, type_ = OVERLOADS[key], type_of_code(code)
-    result, order = type_of_code(overload.result), -1 if overload.name == "format" else 1
+    result, order = type_of_code(overload.result), -1 if overload.name in ("format", "date_trunc") else 1
     evaluate = overload.evaluate([type_], result) if overload.typed else overload.evaluate
     for others in lists:
-        constants = [constant_operand(each, type_of_code(overload.argument(at))) for at, each in enumerate(others, 1)]
+        constants = [constant_operand(each, type_of_code(overload.argument(at if order > 0 else 0))) for at, each in enumerate(others, 1)]
         sql = FAST_PATHS[key](*[Operand.of("(v)", type_), *constants][::order])
         if others is lists[0]:
             with monkeypatch.context() as patch:
@@ -115,3 +138,19 @@ def test_to_char_of_a_column_is_that_of_its_values():
             taken += 1
     assert taken > 60
     assert overload.on_columns(pa.array(["1"] * 40), pa.array(["9", "99"] * 20)) is None
+
+
+def test_values_at_the_edges_of_buckets():
+    bucket = OVERLOADS["width_bucket(float8,float8,float8,int4)"].evaluate
+    assert [bucket(float(value), 0.0, 100.0, 100) for value in range(100)] == [*range(1, 101)]
+    assert (bucket(2.5, 1e300, 0.1, 7), bucket(0.0, -1e17, 1.0, 3), bucket(0.0, -1e308, 1e308, 9)) == (7, 3, 5)
+    exact = OVERLOADS["width_bucket(numeric,numeric,numeric,int4)"].evaluate
+    assert [exact(Decimal(value) / 100, Decimal(1), Decimal(0), 100) for value in range(102)] == [*range(101, -1, -1)]
+
+
+def test_an_interval_that_arrow_cannot_hold_is_an_error(run):
+    interval, hours = type_of_code("interval"), (0, 0, INTERVAL_MICROSECONDS_MAX)
+    assert run(duckdb_output("v", interval), interval, [hours, None], interval) == [hours, None]
+    for sql in ("v + v", "-v - INTERVAL '1 us'", FAST_PATHS["*(interval,float8)"]("v", "1.5e0")):
+        with pytest.raises(duckdb.Error, match=f"22008.*{INTERVAL_TOO_LONG}"):
+            run(duckdb_output(sql, interval), interval, [hours], interval)

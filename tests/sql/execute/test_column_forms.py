@@ -15,6 +15,7 @@ from bench import scans
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.runtime import python_functions
 from dsdb.sql.errors import SqlError
+from dsdb.sql.functions.json.columns import as_jsonb
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import quoted_text
@@ -92,7 +93,11 @@ def test_plain_decimals() -> None:
             await compare(f"SELECT v, round(v / 7, 2), round(v / 2), v / 3 * 100, v::float8::numeric FROM n WHERE {finite} ORDER BY id")
             await compare("SELECT v, v::text::numeric, v::bigint FROM n WHERE abs(v) < 1e18 ORDER BY id")
             await compare("SELECT a, b, a % b, sign(a), round(a / b, 2), floor(a / b), trunc(a / b, 9) FROM pairs WHERE b <> 0 ORDER BY id")
-            for wrong in ("v % 0.0", "round(v / 0, 2)"):
+            await compare("SELECT a, b, div(a, b), trim_scale(a), a ^ 2 FROM pairs WHERE b <> 0 ORDER BY id")
+            await compare("SELECT a, b, width_bucket(a, -2, b, 30) FROM pairs WHERE a <> 'NaN' AND abs(b) < 1e99 ORDER BY id")
+            for key in ("id / 5", "id % 2, id / 9", "id % 7"):
+                await compare(f"SELECT trim_scale(min(v / 3)), trim_scale(max(v / 3)) FROM n GROUP BY {key} ORDER BY {key}")
+            for wrong in ("v % 0.0", "v / 0", "round(v / 0, 2)"):
                 await compare(f"SELECT max({wrong}) FROM n WHERE id < 10", fails=True)
             await compare("SELECT max(v::int) FROM n WHERE abs(v) < 1e30", fails=True)
             await compare("SELECT sum(1 / v) FROM n", fails=True)
@@ -118,6 +123,7 @@ def test_sums_of_quotients() -> None:
     async def main() -> None:
         async with _compared(*_table("n", "numeric", [*texts, "0", "1", "3", "9999", "10000", "0.0001", "2097152", None])) as compare:
             await compare("SELECT x.v, y.v, sum(x.v / nullif(y.v, 0)) FROM n AS x, n AS y GROUP BY x.id, y.id ORDER BY x.id, y.id")
+            await compare("SELECT x.v, y.v, x.v / nullif(y.v, 0) FROM n AS x, n AS y ORDER BY x.id, y.id")
             await compare("SELECT avg(x.v / nullif(y.v, 0)) FROM n AS x, n AS y GROUP BY y.id ORDER BY y.id")
 
     trio.run(main)
@@ -227,6 +233,9 @@ def test_times_from_numbers_and_texts() -> None:
             await compare(
                 "SELECT interval '1 mon -2 days 03:00:00.1' * (id * id * id * 9 - 900), id / 2.0 * interval '1 mon' FROM t ORDER BY id"
             )
+            units = "(ARRAY['second', 'minutes', 'hours', 'day', 'weeks', 'months', 'year', 'days 99:00:59'])[id % 8 + 1]"
+            await compare(f"SELECT ((id - 8) * id * 999 || ' ' || {units})::interval FROM t ORDER BY id")
+            await compare("SELECT make_interval(id % 3, id % 4, 0, id % 5 - 1, id % 2 * 111, 0, id % 7 / 4.0)::text FROM t ORDER BY id")
             await compare("SELECT interval '1000000 years' * (id * 100) FROM t", fails=True)
 
     trio.run(main)
@@ -278,6 +287,18 @@ def test_column_forms_of_plain_decimals() -> None:
         _check_column_form(f"plain {name}(numeric)", numbers(35, 30))
     for name in ("round", "trunc"):
         _check_column_form(f"plain {name}(numeric,int4)", numbers(35, 30), [3] * 2_001)
+    positive = [abs(each) if each else None for each in numbers(9, 8)[:500]]
+    small = [each and each % 9 for each in numbers(6, 5)[:500]]
+    for name in ("sqrt", "ln", "log"):
+        _check_column_form(f"plain {name}(numeric)", positive)
+    _check_column_form("plain exp(numeric)", small)
+    _check_column_form("plain power(numeric,numeric)", positive, small)
+
+
+def test_the_column_form_of_the_cast_to_jsonb() -> None:
+    _check_column_form("text to jsonb", [*DOCUMENTS, ' {"bb":1, "é":{"b":1,"a":-0.0}, "c":2, "bb":3} '])
+    for wrong in ("1, 2", "", '"\\u0000"', '"\\ud800"', "1e1000", "1" * 1_001):
+        assert as_jsonb(pa.array(["1"] * 99 + [wrong])) is None
 
 
 @pytest.mark.parametrize("zone", [":Europe/Berlin", "America/Sao_Paulo", "Australia/Lord_Howe", "Pacific/Apia", "Africa/Casablanca", "EST"])
@@ -318,7 +339,7 @@ def test_scans_call_no_python_for_each_row(monkeypatch: pytest.MonkeyPatch) -> N
             await database.run(session, query)
             return converted[0]
 
-        assert await values_in_python("SELECT sum(sqrt(amount)) FROM sales") >= rows
+        assert await values_in_python("SELECT sum(gcd(amount, 7)) FROM sales") >= rows
         for name, query in scans.QUERIES.items():
             assert await values_in_python(query) < rows / 100, name
         database.close()

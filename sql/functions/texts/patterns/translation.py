@@ -10,6 +10,7 @@ their groups are right only for some patterns (`Pattern.is_chain`, `groups.are_a
 import re
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import combinations, dropwhile, pairwise
 from typing import NamedTuple, assert_never
 
 from dsdb.sql.errors import SqlError
@@ -40,6 +41,8 @@ _CLASS_INSTRUCTIONS = 1_600
 _SMALL_CLASSES = ("space", "blank", "digit", "xdigit", "cntrl", "ascii")
 _QUICK_CHARS_MAX = 1_000
 """Longest pattern that is parsed just to learn whether it is slow."""
+_WORDS_MAX = 32
+"""Most branches that are compared with each other."""
 _BACKTRACKING_SYNTAX = re.compile(r"\\[mMyY1-9<>]|\(\?<?[=!]|\[:[<>]:\]")
 
 
@@ -56,7 +59,7 @@ class Pattern(NamedTuple):
     """Whether it has no branches, and repeats only single characters, all greedily or all lazily.
 
     Where two ways to match such a pattern cross, they can swap their rests.  So one way is furthest ahead, or behind, at every atom.  Both
-    Perl and PostgreSQL choose that one.
+    Perl and PostgreSQL choose that one.  Before the first repetition, it may choose among words of which none begins another.
     """
 
     @property
@@ -93,7 +96,7 @@ def translate(pattern: str, options: Options = Options()) -> Pattern:  # noqa: B
         parsed = parse(pattern, options)
         backtracks = any(isinstance(each, LookAround | Reference) for each in _walk(parsed.tree))
         is_large = not backtracks and (_instructions(parsed.tree) > RE2_INSTRUCTIONS_MAX or _repeats(parsed.tree) > RE2_REPEATS_MAX)
-        is_chain = not parsed.tree.traits & MIXED and _is_chain(parsed.tree)
+        is_chain = not parsed.tree.traits & MIXED and all(map(_is_chain, dropwhile(_has_one_match, _atoms(parsed.tree))))
         return Pattern(parsed, f"(?s:{_text(parsed.tree, backtracks)})", backtracks, is_large, is_chain)
     except RecursionError:
         raise too_complex() from None
@@ -145,6 +148,24 @@ def _required(node: Node) -> Iterator[Node]:
     yield node
     for child in () if isinstance(node, Repeat) and not node.least else _children(node):
         yield from _required(child)
+
+
+def _atoms(node: Node) -> list[Node]:
+    return [atom for child in _children(node) for atom in _atoms(child)] if isinstance(node, Series | Group) else [node]
+
+
+def _has_one_match(node: Node) -> bool:
+    """Tell whether an atom matches in at most one way at any place."""
+    if not isinstance(node, Choice):
+        return isinstance(node, Chars | Anchor)
+    if len(node.items) > _WORDS_MAX or not all(isinstance(each, Series | Chars) for each in _walk(node)[1:]):
+        return False
+    return all(any(map(_are_disjoint, *words)) for words in combinations(map(_atoms, node.items), 2))
+
+
+def _are_disjoint(*nodes: Node) -> bool:
+    sets = [each.ranges for each in nodes if isinstance(each, Chars) and not (each.classes or each.is_negated)]
+    return len(sets) == len(nodes) and all(one[1] < other[0] for one, other in pairwise(sorted(sets[0] + sets[1])))
 
 
 def _is_chain(node: Node) -> bool:
