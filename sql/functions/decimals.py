@@ -52,13 +52,16 @@ DUCKDB_MACROS = (
     *short_decimals.SHORT_MACROS,
     """numeric_magnitude(a) AS invoke(lambda p: lpad(CAST(strpos(p || '.', '.') AS VARCHAR), 4, '0')
         || rtrim(replace(p, '.', ''), '0'), a)""",
-    # The head of a key is the value of the first 15 characters, which a double tells apart.  The tail is b if no other digits follow.  Else
-    # it is c, the length of the whole part, and the digits; for a negative number a, and all of these complemented.
+    # The head of a key is the value of the first 15 characters, which a double tells apart.  The tail is b and the other digits.  If the
+    # whole part is longer, it is c, that length, and all digits.  A negative number has a, and the same complemented.
     "numeric_short_key(a) AS struct_pack(head := a, tail := 'b')",
     f"""numeric_long_key(a) AS struct_pack(
         head := CASE WHEN strpos(a, '.') BETWEEN 1 AND {_KEY_CHARS + 1} THEN CAST(left(a, {_KEY_CHARS}) AS DOUBLE)
             WHEN starts_with(a, '-') THEN -1e{_KEY_CHARS} ELSE 1e{_KEY_CHARS} END,
-        tail := CASE WHEN strpos(a, '.') BETWEEN 1 AND {_KEY_CHARS + 1} AND ltrim(substr(a, {_KEY_CHARS + 1}), '.0') = '' THEN 'b'
+        tail := CASE WHEN strpos(a, '.') BETWEEN 1 AND {_KEY_CHARS + 1} THEN invoke(lambda minus, rest:
+                CASE WHEN minus AND rest <> '' THEN 'a' || translate(rest, '0123456789', '9876543210') || 'z' ELSE 'b' || rest END,
+                starts_with(a, '-'),
+                invoke(lambda cut: CASE WHEN ends_with(cut, '0') THEN rtrim(cut, '.0') ELSE cut END, substr(a, {_KEY_CHARS + 1})))
             WHEN starts_with(a, '-') THEN 'a' || translate(numeric_magnitude(a[2:]), '0123456789', '9876543210') || 'z'
             ELSE 'c' || numeric_magnitude(a) END)""",
     # A macro repeats its argument, which may be a sub-query or call Python.  A lambda evaluates it once.

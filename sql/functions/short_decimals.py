@@ -71,10 +71,11 @@ SHORT_MACROS = (
         short_digits(a) * short_power(greatest((b & 15) - (a & 15), 0)), short_digits(b) * short_power(greatest((a & 15) - (b & 15), 0)),
         scale)""",
     # The text of a quotient, by a long division in two steps.  Each finds half of the scale's digits, so many as `step` has zeros.
-    """short_divided(minus, n, d, step) AS invoke(lambda m, whole, r, divisor, s: invoke(lambda head, high, low:
-        head || '.' || substr(CAST(high AS VARCHAR), 2) || substr(CAST(low AS VARCHAR), 2),
-        CASE WHEN m THEN '-' || whole ELSE CAST(whole AS VARCHAR) END, r // divisor + s,
-        nullif((r % divisor * s + (divisor >> 1)) // divisor, s) + s), minus, n // d, n % d * step, d, step)""",
+    """short_divided(minus, n, d, step) AS invoke(lambda m, whole, r, divisor, s: invoke(lambda mark, head, high, low:
+        CASE WHEN low IS NOT NULL THEN concat(mark, head, '.', substr(CAST(high AS VARCHAR), 2), substr(CAST(low AS VARCHAR), 2)) END,
+        CASE WHEN m THEN '-' END, whole, r // divisor + s,
+        invoke(lambda rounded, top: nullif(rounded, top) + top, (r % divisor * s + (divisor >> 1)) // divisor, s)),
+        minus, n // d, n % d * step, d, step)""",
     """short_quotient_text(a, b) AS invoke(lambda x, y: invoke(lambda dx, px, dy, py: invoke(lambda nx, ny, half:
         CASE WHEN abs(nx) < 1e15 AND abs(ny) * half BETWEEN 1 AND 9e18 THEN invoke(lambda g, i, j, k: short_divided(g, i, j, k),
             nx * ny < 0, CAST(abs(nx) AS BIGINT), CAST(abs(ny) AS BIGINT), CAST(half AS BIGINT)) END,

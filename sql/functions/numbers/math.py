@@ -20,6 +20,7 @@ from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.operators import checked_float, checked_integer, integer_remainder
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
 from dsdb.sql.functions.short_decimals import by_rounding, by_template, whole_quotient
+from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
 from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
@@ -172,7 +173,7 @@ def _define_decimals() -> None:
 
 def _define_estimated(names: str, arguments: str, exact: Callable[..., Decimal], estimate: Callable[..., decimal_columns.Estimate]) -> None:
     on_columns = partial(decimal_columns.estimated, estimate, exact)
-    for name in names.split():
+    for name in split_at_blanks(names):
         define(f"{name}({arguments}) -> numeric", evaluate=exact, result_rule=decimals.plain_type, on_columns=on_columns)
 
 
