@@ -406,7 +406,7 @@ class Names:
     def hint_of(self, parts: Sequence[str]) -> str | None:
         """Return a hint for a name that finds nothing: the same name in another schema, or a similar one."""
         if re.search(r"(?i)\.(?:parquet|pq|[ct]sv|(?:nd)?jsonl?|arrows?|ipc|feather|xlsx|zip)\b", parts[-1]):
-            return "The client has sent no such file. Check its path. Only dsdb's driver and shell read files, in a text of one statement."
+            return "The client has sent no such file. Check its path. It takes the driver or shell of dsdb 0.6, and a single statement."
         tables = self.catalog.tables(self.database_id)
         visible = set(self._schema_ids(parts))
         hint = hint_of_like(parts[-1], (table.name for table in tables if (table.schema_id or table.database_id) in visible))

@@ -85,6 +85,11 @@ def test_a_wide_file_is_sent_in_few_messages() -> None:
     assert [len(piece) for piece in given.source.pieces()] == [600]
 
 
+def test_a_path_that_is_no_literal_gets_a_hint(connection: Connection) -> None:
+    with pytest.raises(dsdb.ProgrammingError, match="one literal path or pattern: read_parquet"):
+        connection.execute("SELECT * FROM read_parquet(?)", ["p0.parquet"])
+
+
 def test_a_string_in_from_names_a_file_unless_a_table_has_that_name(connection: Connection) -> None:
     assert connection.execute("SELECT * FROM 'Small.csv'").fetchall() == [(1, "x"), (2, "y")]
     assert connection.execute("SELECT to_json(f)::text FROM t, 'Small.csv' f WHERE a = n + 1").fetchall() == [('{"a":2,"b":"y"}',)]

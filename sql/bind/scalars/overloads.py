@@ -84,6 +84,9 @@ def choose_overload(name: str, arguments: Sequence[Scalar], position: int | None
         raise no_such_function(name, arguments, position, f"there is {takes}")
     if (reason := why_absent(name, "functions", "functions of extensions")) is not None:
         raise FeatureNotSupportedError(f"the function {name} is not supported", detail=reason, position=position)
+    if name.removesuffix("_auto") in ("read_parquet", "read_csv", "read_json", "read_arrow", "read_xlsx"):
+        example = f"{name.removesuffix('_auto')}('part-*')"
+        raise no_such_function(name, arguments, position, f"Use dsdb's driver or shell, and one literal path or pattern: {example}.")
     close = difflib.get_close_matches(name, [known for known in BY_NAME if known[0].isalpha()], n=1)
     raise no_such_function(name, arguments, position, f'did you mean "{close[0]}"?' if close else None)
 
