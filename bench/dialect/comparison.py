@@ -77,6 +77,8 @@ def _is_same(one: Any, other: Any) -> bool:
     """Floats may differ by the order of additions.  A HUGEINT may be a decimal."""
     if isinstance(one, list) and isinstance(other, list):
         return len(one) == len(other) and all(map(_is_same, one, other))
+    if isinstance(one, dict) and isinstance(other, dict):
+        return list(one) == list(other) and all(map(_is_same, one.values(), other.values()))
     if isinstance(one, float) and isinstance(other, float):
         return math.isclose(one, other, rel_tol=1e-12, abs_tol=1e-14) or (math.isnan(one) and math.isnan(other))
     return bool(one == other) and (type(one) is type(other) or (type(one), type(other)) == (Decimal, int))

@@ -23,6 +23,7 @@ MISREAD = (
     "SELECT id FROM t ORDER BY [[id * 5]]",
     "SELECT arg_max(id, {a: id * 5}) FROM t",
     "SELECT list_sort([[10], [9]])",
+    "SELECT to_json(trunc(1.5))",
     "SELECT {a: d} FROM t",
     "CREATE VIEW v AS SELECT {a: 1} AS s",
     "CREATE MACRO upper(a) AS a",
@@ -53,7 +54,7 @@ def test_queries_give_the_answer_of_duckdb(both):
         connection.execute(comparison.TABLES)
     cases = Path(__file__).with_name("duckdb_dialect.sql").read_text().splitlines()
     assert [(text, found) for text in cases if (found := both.compare(text))[0] is not Verdict.SAME] == []
-    for texts, least in ((comparison.QUERIES, 97), (map(query_of, range(60)), 40)):
+    for texts, least in ((comparison.QUERIES, 99), (map(query_of, range(60)), 40)):
         found = [(*both.compare(text), text) for text in texts]
         assert [each for each in found if each[0] is Verdict.OTHER] == []
         assert sum(each[0] is Verdict.SAME for each in found) >= least

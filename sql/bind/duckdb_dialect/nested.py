@@ -110,7 +110,10 @@ def _check_parts(type_: str) -> None:
 def to_json(value: Value) -> Value:
     """Translate to_json."""
     value = settled(value)
-    if value.kind in ("DECIMAL", "DATE", "TIMESTAMP") and value.type != "DECIMAL":
+    if value.type == "DECIMAL" or value.type.startswith("DECIMAL(*"):
+        # DuckDB's text depends on the precision.
+        raise refusal("JSON of a computed DECIMAL without a cast")
+    if value.kind in ("DECIMAL", "DATE", "TIMESTAMP"):
         return native("to_json", "JSON", value)
     if value.kind != "JSON":
         _check_parts(value.type)
