@@ -20,7 +20,7 @@ ON_DASK = """
 import sys, distributed, dsdb
 with distributed.LocalCluster(n_workers=1, host="127.0.0.1", dashboard_address="127.0.0.1:0") as workers, distributed.Client(workers):
     frame = dsdb.connect(sys.argv[1]).scan_dask("TABLE for_workers", partitions=4)
-    print(frame.npartitions, frame[frame.n > 90].n.sum().compute(), frame.n.describe().compute()["max"])
+    print(frame.npartitions, frame[frame.n > 90].n.sum().compute(), frame.n.describe().compute()["max"], len(frame.compute()))
 """
 
 
@@ -31,7 +31,7 @@ def test_psycopg_and_the_workers_of_dask_read_partitions(cluster: ProcessCluster
         tokens = [row[0] for row in connection.execute(f"EXPLAIN (PARTITIONS 2) {query}", [90])]
         assert sorted(n for token in tokens for (n,) in connection.execute(f"READ PARTITION '{token}' {query}", [90])) == [*range(91, 101)]
     done = subprocess.run([sys.executable, "-c", ON_DASK, cluster.url], capture_output=True, text=True, timeout=300)
-    assert done.stdout == "4 955 100.0\n", done.stderr
+    assert done.stdout == "4 955 100.0 100\n", done.stderr
 
 
 def test_a_read_stays_at_its_node_if_the_leaseholder_is_too_old(cluster: ProcessCluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -101,6 +101,7 @@ def test_dask_filters_keep_their_meaning(connection: Connection, received: list[
 def test_dask_has_the_same_types_in_all_partitions(connection: Connection) -> None:
     lazy, whole = connection.scan_dask("TABLE t", partitions=2), connection.execute("TABLE t").df().astype({"id": "Int32"})
     pd.testing.assert_frame_equal(lazy.compute(scheduler="sync").reset_index(drop=True), whole)
+    pd.testing.assert_frame_equal(lazy.compute(scheduler="sync"), lazy.persist(scheduler="sync").compute(scheduler="sync"))
     assert lazy.dtypes.equals(whole.dtypes)
     assert (lazy[lazy.id > 3].id.sum() / lazy.id.sum()).compute(scheduler="sync") == 0.4
     assert lazy.shape[0].compute(scheduler="sync") == 4
@@ -141,6 +142,16 @@ def test_dask_keeps_the_rows_that_others_are_aligned_with(connection: Connection
     lazy = connection.scan_dask("SELECT id FROM t")
     assert lazy.assign(some=lazy[lazy.id > 2].id).compute().some.fillna(0).tolist() == [0, 0, 3, 4]
     assert (lazy.id + lazy[lazy.id > 2].id).persist().compute().fillna(0).tolist() == [0, 0, 6, 8]
+
+
+def test_dask_joins_small_and_streamed_partitions(connection: Connection) -> None:
+    connection.execute(
+        "CREATE TABLE uneven (k INT PRIMARY KEY, LIKE t); INSERT INTO uneven SELECT 4 * g + id, t.* FROM t, generate_series(0, 99) g"
+    )
+    connection.execute("ALTER TABLE uneven SPLIT AT VALUES (3), (1000)")
+    query = "SELECT *, k / 7.0 AS x, ARRAY[s] AS a FROM uneven"
+    found = connection.scan_dask(query).compute().reset_index(drop=True)
+    pd.testing.assert_frame_equal(found, connection.execute(f"{query} ORDER BY k").df(), check_dtype=False)
 
 
 def test_dask_aligns_separate_computations_by_a_key(connection: Connection) -> None:

@@ -9,6 +9,7 @@ Invariants:
 """
 
 import datetime as dt
+import itertools
 import math
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
@@ -20,7 +21,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 from dask._expr import collect_dependents
-from dask._task_spec import Task
+from dask._task_spec import Task, TaskRef
 from dask.array.dispatch import percentile_lookup
 from dask.dataframe.backends import percentile
 from dask.dataframe.dask_expr import _expr as nodes
@@ -28,6 +29,7 @@ from dask.dataframe.dask_expr import new_collection
 from dask.dataframe.dask_expr._accessor import FunctionMap, PropertyMap
 from dask.dataframe.dask_expr._indexing import Loc
 from dask.dataframe.dask_expr._reductions import Len
+from dask.dataframe.dask_expr._repartition import Repartition
 from dask.dataframe.dask_expr.io import BlockwiseIO
 from dask.dataframe.utils import clear_known_categories
 
@@ -38,7 +40,7 @@ from dsdb.driver.partitions.reading import Descriptor, Reader, columns_by_name
 from dsdb.protocol.messages import Column
 from dsdb.sql.parse.session.result_partitions import parse_token
 
-JOINED_BYTES = 64 << 20
+JOINED_BYTES = 256 << 20
 """Batches are joined up to this size, because each conversion has a fixed cost."""
 _OPERATORS = {nodes.EQ: "=", nodes.NE: "<>", nodes.LT: "<", nodes.LE: "<=", nodes.GT: ">", nodes.GE: ">="}
 _FILTERS = (nodes.Filter, Loc)
@@ -87,6 +89,14 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
         return (None,) * (len(self.source.partitions) + 1)
 
     def _filtered_task(self, name: Any, index: int) -> Any:
+        return self.converting_task(name, [self.reading_task(None, index)])
+
+    def converting_task(self, name: Any, reads: Sequence[Any]) -> Any:
+        """Return the task that makes one frame from the results of reading tasks."""
+        return Task(name, _converted, self.source.partitions[0], self.operand("columns"), *reads, _data_producer=True)
+
+    def reading_task(self, name: Any, index: int) -> Any:
+        """Return the task that receives the batches of a partition."""
         source, clauses = self.source, f"WHERE {' AND '.join(self.conditions)}" if self.conditions else ""
         clauses += "" if self.limit is None else f" LIMIT {self.limit}"
         return Task(name, _read, source.reader, source.partitions[index], self.operand("columns"), clauses, _data_producer=True)
@@ -109,6 +119,9 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
             return None if names == self.columns else parent.substitute(self, self.substitute_parameters({"columns": names}))
         return super()._simplify_up(parent, dependents)
 
+    def _tune_up(self, parent: Any) -> Any:
+        return _Gathered(*self.operands) if type(parent) is Repartition and parent.operand("new_partitions") == 1 else None
+
     def _new_condition(self, dependents: Any) -> str | None:
         """Return a condition for the whole expression as it was when this pass began.  That is the first of all dependents."""
         if not dependents:
@@ -126,7 +139,7 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
         """Return the filters through which all rows pass, if there are such."""
         # In this pass, Dask could turn some uses into another read, or another read into this one.
         reads = {each._name for each in root.find_operations(ReadDsdb) if each.source.name == self.source.name}
-        if reads != {self._name} or self.limit is not None or list(root.find_operations(nodes.Partitions)):
+        if reads != {self._name} or self.limit is not None or list(root.find_operations((nodes.Partitions, _Gathered))):
             return []
         dependents, steps, filters, todo = collect_dependents(root), {self._name: self}, {}, [self]
         while todo:
@@ -176,6 +189,25 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
         return FilteredColumn(self.source.columns[name], self.source.schema.field(name).type)
 
 
+class _Gathered(nodes.Expr):  # type: ignore[misc]
+    """A read as one partition, as for `compute()`.  Joining Arrow's batches instead of frames saves a copy of all rows."""
+
+    _parameters = ReadDsdb._parameters
+
+    @cached_property
+    def _meta(self) -> pd.DataFrame:
+        return ReadDsdb(*self.operands)._meta
+
+    def _divisions(self) -> tuple[None, None]:
+        return None, None
+
+    def _layer(self) -> dict[Any, Any]:
+        read = ReadDsdb(*self.operands)
+        tasks = [read.reading_task((f"read-{self._name}", at), index) for at, index in enumerate(read._partitions)]
+        tasks.append(read.converting_task((self._name, 0), [TaskRef(each.key) for each in tasks]))
+        return {each.key: each for each in tasks}
+
+
 def dask_frame(reader: Reader, partitions: Sequence[Descriptor]) -> Any:
     """Make the frame.  Raises ProgrammingError."""
     source = _Source(reader, partitions)
@@ -221,11 +253,21 @@ def _value(value: Any) -> Any:
     return value.item() if isinstance(value, np.generic) and value.dtype.kind in "bifU" else value
 
 
-def _read(reader: Reader, partition: Descriptor, names: Sequence[str], clauses: str) -> pd.DataFrame:
+def _columns(partition: Descriptor, names: Sequence[str]) -> list[Column]:
+    """Return the columns to read.  Counting the rows needs one."""
     by_name = columns_by_name(partition)
-    columns = [by_name[name] for name in names] or [partition.columns[0]]
-    batches = [natural_batch(columns, batch, for_pandas=True) for batch in _joined(reader.batches(partition, columns, clauses, math.inf))]
-    frame = _frame(batches, columns)
+    return [by_name[name] for name in names] or [partition.columns[0]]
+
+
+def _read(reader: Reader, partition: Descriptor, names: Sequence[str], clauses: str) -> list[pa.RecordBatch]:
+    return list(reader.batches(partition, _columns(partition, names), clauses, math.inf))
+
+
+def _converted(partition: Descriptor, names: Sequence[str], *reads: Sequence[pa.RecordBatch]) -> pd.DataFrame:
+    columns = _columns(partition, names)
+    frame = _frame([natural_batch(columns, batch, for_pandas=True) for batch in _joined(itertools.chain(*reads))], columns)
+    first, *others = [pd.RangeIndex(sum(map(len, batches))) for batches in reads]
+    frame.index = first.append(others)
     return frame if names else frame[[]]
 
 
