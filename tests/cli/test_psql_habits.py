@@ -120,6 +120,13 @@ def test_a_single_transaction_commits_at_the_end(url, tmp_path):
     assert (tmp_path / "out").read_text().split() in (["7", "8"], ["8", "7"])
 
 
+def test_a_parquet_file_is_written_by_its_name_and_is_no_database(url, tmp_path):
+    path = f"{tmp_path}/out.parquet"
+    shell(url, "-o", path, "-c", "SELECT 7 AS n")
+    assert shell(url, "-Atc", f"SELECT n FROM '{path}'").stdout == "7\n"
+    assert f"SELECT * FROM '{path}'" in shell(path, "-c", "SELECT 1").stderr
+
+
 @pytest.mark.parametrize("command", LISTED)
 def test_a_listing_has_a_new_object(url, command):
     done = shell(url, "-c", "BEGIN", "-c", LISTED[command], "-c", f"\\{command}", "-c", "ROLLBACK")

@@ -77,7 +77,7 @@ class _OrderedCommand(click.Command):
 @click.option("-t", "--tuples-only", is_flag=True, help="Leave out the names of columns and the number of rows.")
 @click.option("-x", "--expanded", is_flag=True, help="Show rows as lists of their columns.")
 @click.option("-P", "--pset", multiple=True, metavar="NAME=VALUE", help="Set an option of results, as \\pset does.")
-@click.option("-o", "--output", metavar="FILE", help="Write results to a file.")
+@click.option("-o", "--output", metavar="FILE", help="Write results to a file; .parquet and .arrow choose the format.")
 @click.option("-q", "--quiet", is_flag=True, help="Leave out command tags and confirmations.")
 @click.option("-X", "--no-psqlrc", "no_rc", is_flag=True, help="Do not run ~/.dsdbrc at the prompt.")
 @certs_dir_option
@@ -95,6 +95,10 @@ def sql_command(
         url, options["dbname"] = DEFAULT_URL, url  # as in `psql -h host shop`
     statements = ("\\l", *statements) if given["lists"] else statements
     output_format = "csv" if given["csv"] else "unaligned" if given["no_align"] else output_format
+    if output_format == "table" and (given["output"] or "").endswith((".parquet", ".arrow")):
+        output_format = given["output"].rpartition(".")[2]
+    if os.path.isfile(url) and ":" not in url:
+        raise click.UsageError(f"{url} is a file. Run a script with -f, or query data with: dsdb sql :memory: -c \"SELECT * FROM '{url}'\"")
     flags = PsqlFlags(*[given[name] for name in PsqlFlags._fields])
     sys.exit(run_shell(url, statements=statements, file=file, output_format=output_format, encoding=encoding, options=options, flags=flags))
 
