@@ -45,3 +45,4 @@ CREATE TABLE c (Id INT PRIMARY KEY, Seen DATETIME, Price DECIMAL); CREATE INDEX 
 PRAGMA table_info('c')
 CREATE MACRO above(g, step := 1) AS TABLE FROM u WHERE u.g > g + step; SET VARIABLE low = 1; FROM above(getvariable('low'))
 SELECT count(j->'a') AS n, list_string_agg([1, 2]) AS s, MAP(['a'], [1]) AS m, [{a: 1}, {a: NULL}, NULL] AS l FROM (SELECT '{"a": 1}' AS j)
+PIVOT t ON g USING regr_sxx(n, id / i) GROUP BY f

@@ -253,7 +253,7 @@ avg mean (INTERVAL) INTERVAL = @avg({0}){over}
 avg mean (TIMESTAMP) TIMESTAMP = @avg({0}){over}
 mad (I) DOUBLE = @mad({0}::float8){over}
 mad (N) T = @{over}
-regr_sxx regr_syy regr_sxy (DOUBLE DOUBLE) DOUBLE = {name}({0}, {1}){over}
+regr_sxx regr_syy regr_sxy (DOUBLE DOUBLE) DOUBLE = @{over}
 regr_count (DOUBLE DOUBLE) BIGINT = count(*){known}
 weighted_avg wavg (DOUBLE DOUBLE) DOUBLE = (sum({0} * {1}){over}) / sum({1}){known}
 """
