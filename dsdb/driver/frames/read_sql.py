@@ -22,7 +22,7 @@ _HINTS = {
 
 
 @functools.cache
-def extend_read_sql(connection_class: type) -> None:
+def extend_read_sql(connection_class: type[Any]) -> None:
     """Wrap pandas' methods for the connections of a class, if pandas is installed and has them."""
     try:
         from pandas.io.sql import ADBCDatabase
