@@ -17,7 +17,7 @@ from typing import TypeAlias, TypeVar
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import Explain
-from dsdb.sql.bind.statements.result_partitions import KeyedScan, keyed_scan, shared_tables, varies_between_reads
+from dsdb.sql.bind.statements.result_partitions import KeyedScan, column_checksums, keyed_scan, shared_tables, varies_between_reads
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.ir.scalars import Scalar
@@ -61,7 +61,7 @@ class PartitionsPlan:
             raise FeatureNotSupportedError("only a query has partitions")
         self._options, self._table_ids = explain.options, shared_tables(query, binder)
         self._token = None if explain.partition is None else parse_token(explain.partition)
-        self._query = QueryPlan(query)
+        self._query, self._columns = QueryPlan(query), column_checksums(query)
         is_foreign = self._token is not None and self._token.table_ids != self._table_ids
         self._varies = varies_between_reads(query, binder)
         scan = None if is_foreign or self._varies else keyed_scan(query, allows_limit=self._token is not None)
@@ -80,10 +80,11 @@ class PartitionsPlan:
         ts, scan = await execution.txn.read_timestamp(), self._scan
         now = None if self._varies else session.now
         if self._token is not None or scan is None:
-            tokens = [self._token or PartitionToken(ts, self._table_ids, now=now)]
+            tokens = [self._token or PartitionToken(ts, self._table_ids, now=now, columns=self._columns)]
         else:
             bounds = await self._bounds(scan, execution, given)
-            tokens = [PartitionToken(ts, self._table_ids, True, start, end, now) for start, end in itertools.pairwise([(), *bounds, ()])]
+            intervals = itertools.pairwise([(), *bounds, ()])
+            tokens = [PartitionToken(ts, self._table_ids, True, start, end, now, self._columns) for start, end in intervals]
         rows: list[Row] = []
         settings = _settings(execution)
         for token in tokens:

@@ -164,6 +164,17 @@ def test_the_snapshot_outlives_writes_and_splits_but_not_its_columns(connection:
         assert refusal(read, connection, partitions) == "55000"
 
 
+@pytest.mark.parametrize("query", ["SELECT n FROM swapped", "SELECT max(id) FROM swapped WHERE n = 7"])
+@pytest.mark.parametrize("removal", ["DROP n", "RENAME n TO old_n"])
+def test_a_column_that_takes_the_name_of_another_is_refused(connection, query, removal):
+    connection.execute("DROP TABLE IF EXISTS swapped; CREATE TABLE swapped (id INT PRIMARY KEY, n INT); INSERT INTO swapped VALUES (7, 7)")
+    partitions = divided(connection, query)
+    connection.execute("ALTER TABLE swapped ADD m INT; UPDATE swapped SET m = n")
+    assert read(connection, partitions) == [7]
+    connection.execute(f"ALTER TABLE swapped {removal}; ALTER TABLE swapped RENAME m TO n")
+    assert refusal(read, connection, partitions) == "55000"
+
+
 def test_a_read_has_the_privileges_and_policies_of_the_reader(connection: Connection) -> None:
     of_root = divided(connection, "SELECT v FROM t")
     with connection.clone() as ann:

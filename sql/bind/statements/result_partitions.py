@@ -10,6 +10,7 @@ Invariants:
 Not here: the choice of the bounds (`dsdb.sql.statements.result_partitions`).
 """
 
+import zlib
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -153,6 +154,17 @@ def shared_tables(query: WholeQuery, binder: StatementBinder) -> tuple[int, ...]
     return tuple(sorted({each.table.table_id for each in sources}))
 
 
+def column_checksums(query: WholeQuery, earlier: Sequence[tuple[int, int]] = ()) -> tuple[tuple[int, int], ...]:
+    """Return a token's `columns`.  earlier: those of an earlier token, after which new columns do not count."""
+    tables = {each.table.table_id: each.table for each in query.sources if not each.is_in_policy}
+    found = []
+    for at, table_id in enumerate(sorted(tables)):
+        columns = [(each.column_id, each.name) for each in tables[table_id].columns if not each.hidden]
+        highest = earlier[at][0] if at < len(earlier) else max(columns, default=(0, ""))[0]
+        found.append((highest, zlib.crc32(msgspec.json.encode([each for each in columns if each[0] <= highest]))))
+    return tuple(found)
+
+
 def varies_between_reads(query: WholeQuery, binder: StatementBinder) -> bool:
     """Tell whether a query that was just bound may use chance, or a time that a token cannot fix."""
     if query.effects.has_volatile or binder.context.times_in_views:
@@ -169,6 +181,9 @@ def bind_partition(parsed: exp.Expr, partition: str, binder: StatementBinder) ->
     binder.context.now = token.now
     query = binder.bind_query(parsed)
     is_same = shared_tables(query, binder) == token.table_ids
+    if is_same and column_checksums(query, token.columns) != token.columns:
+        # A column that has taken another's name would have no values in the snapshot, or other ones.
+        raise ObjectNotInStateError("a column of the partition's tables was dropped or renamed", hint="Ask for new partitions.")
     if is_same and not token.is_by_key:
         return query
     if not is_same or (scan := keyed_scan(query, allows_limit=True)) is None:

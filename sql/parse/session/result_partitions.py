@@ -22,6 +22,7 @@ class PartitionToken(msgspec.Struct, frozen=True, array_like=True):
     ts: of the snapshot.  table_ids: of the tables that the query reads.  is_by_key: the rows are chosen and sorted by their table's key.
     start, end: the texts of the first columns of the first key, and of the next partition's; empty for no bound.
     now: the value of now() in the query's own text; None for the time of the read.
+    columns: for each table, its highest column id and a checksum of the names and ids up to that.
     """
 
     ts: int
@@ -30,6 +31,7 @@ class PartitionToken(msgspec.Struct, frozen=True, array_like=True):
     start: tuple[str, ...] = ()
     end: tuple[str, ...] = ()
     now: Annotated[int, msgspec.Meta(ge=0, lt=2**57)] | None = None
+    columns: tuple[tuple[int, int], ...] = ()
 
     def text(self) -> str:
         """Encode it."""
