@@ -175,7 +175,9 @@ def duckdb_plain_call(function: str, rule: ShortRule | None, arguments: Sequence
     text = f"{function}({', '.join(arguments)})"
     if function == DIVIDE and len(shorts := tuple([each.short for each in given if each.short])) == 2:
         return _with_forms(text, Forms(None, text, operands, shorts))
-    return long_decimal(text)
+    # Other calls repeat the forms, so these leave out the large macro of `with_short_division`.
+    exact = f"{function}({', '.join([argument if forms.short else forms.exact for argument, forms in zip(arguments, given)])})"
+    return _with_forms(text, Forms(None, exact, (exact,)))
 
 
 def with_short_division(text: str) -> str:
