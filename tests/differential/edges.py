@@ -66,7 +66,7 @@ def is_newer_bucket(texts: Sequence[object], bucket: str | None) -> bool:
     if bucket is None:
         return False
     value, low, high, count = [float(str(text)) for text in texts]
-    return min(low, high) < value < max(low, high) and (int(bucket) > count or math.isinf(count * (high - low)))
+    return min(low, high) < value < max(low, high) and (not 0 <= int(bucket) <= count or math.isinf(count * (high - low)))
 
 
 def is_newer_number(texts: Sequence[object], type_: TypeName | None, sqlstate: str) -> bool:

@@ -44,7 +44,7 @@ def _define_integers() -> None:
     )
     define("to_hex(int8) -> text", duckdb="lower(to_hex({0}))", evaluate=lambda value: f"{value & (2**64 - 1):x}")
     define("width_bucket(float8, float8, float8, int4) -> int4", duckdb="{udf}", evaluate=_width_bucket)
-    define("width_bucket(numeric, numeric, numeric, int4) -> int4", evaluate=_width_bucket)
+    define("width_bucket(numeric, numeric, numeric, int4) -> int4", evaluate=_width_bucket, since=6)
 
 
 def _quotient(left: int, right: int) -> int:
