@@ -5,6 +5,7 @@ from typing import Protocol
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.postgres_versions import PostgresVersion
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InvalidCatalogNameError, WrongObjectTypeError
@@ -24,6 +25,10 @@ class SessionSettings(Protocol):
     @property
     def is_xmin_xid(self) -> bool:
         """Whether the system column xmin has the type xid."""
+
+    @property
+    def postgres(self) -> PostgresVersion:
+        """The version of PostgreSQL that the session sees."""
 
 
 class Session(Protocol):

@@ -17,6 +17,7 @@ from functools import partial
 import msgspec
 
 from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
 from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.parse.session.transactions import LEVELS
@@ -271,6 +272,7 @@ SETTINGS: Mapping[str, Setting] = {
     "plpgsql.variable_conflict": Setting(
         "error", "What a name means that is a variable and a column.", "enum", words=("error", "use_variable", "use_column")
     ),
+    "postgres_version": Setting("15", "The version of PostgreSQL that the session sees.", "enum", words=tuple(POSTGRES_VERSIONS)),
     "quote_all_identifiers": _bool("off", "Without effect: definitions quote the names that need it."),
     "role": Setting("none", "The role whose privileges the session has, by SET ROLE; none: those of its user."),
     "row_security": _bool("on", "off: raise an error instead of leaving out rows that a policy hides."),

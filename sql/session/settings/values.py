@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS, PostgresVersion
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError
 from dsdb.sql.functions.formats import formats_of
@@ -75,7 +76,12 @@ class Settings(dict[str, str]):
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
         names = ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS, "xmin_type", "allow_nan")
-        return tuple([self[name] for name in (*names, "wide_numerics")])
+        return tuple([self[name] for name in (*names, "wide_numerics", "postgres_version")])
+
+    @cached_property
+    def postgres(self) -> PostgresVersion:
+        """The version of PostgreSQL that the session sees."""
+        return POSTGRES_VERSIONS[self["postgres_version"]]
 
     @cached_property
     def has_plain_texts(self) -> bool:
