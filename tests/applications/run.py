@@ -28,7 +28,7 @@ from tests.applications.packages import NotInstalledError, install, installed_ve
 from tests.applications.products.trial import product_names, try_product
 from tests.applications.table import SCRIPTS, Result, keep
 from tests.cluster.cut_cluster import free_ports
-from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
+from tests.differential.postgres import IS_NEWER, NODE_OPTIONS, NoPostgresError, find_programs, run_postgres
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "build" / "applications"
@@ -92,7 +92,8 @@ def run_script(name: str, python: Path, server: str, *others: str, programs: Seq
     """
     with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
         connection.execute(f"CREATE DATABASE {name} {DATABASE_OPTIONS.get(name, '')}")
-        if name in WITH_POSTGRES_MODE and connection.execute("SELECT 1 FROM pg_settings WHERE name = 'isolation_mode'").fetchall():
+        is_strict = connection.execute("SELECT current_setting('isolation_mode', true)").fetchone() == ("strict",)
+        if name in WITH_POSTGRES_MODE and is_strict:
             connection.execute(f"ALTER DATABASE {name} SET isolation_mode = 'postgres'")
     path = os.pathsep.join([str(python.parent), str(find_programs()), *map(str, programs), os.environ["PATH"]])
     command, environment = [python, SCRIPTS / f"{name}.py", f"{server}/{name}"], {**os.environ, **NO_TELEMETRY, "PATH": path}
@@ -115,7 +116,7 @@ def run_cluster() -> Iterator[list[str]]:
     with tempfile.TemporaryDirectory(prefix="dsdb-applications-") as folder, contextlib.ExitStack() as stack:
         nodes: list[NodeProcess] = []
         for number in (1, 2, 3):
-            nodes.append(NodeProcess(Path(folder) / f"n{number}", join=[node.address for node in nodes]))
+            nodes.append(NodeProcess(Path(folder) / f"n{number}", join=[node.address for node in nodes], options=NODE_OPTIONS))
             stack.callback(nodes[-1].terminate)
             nodes[-1].start()
         yield [f"postgresql://root@{node.address}" for node in reversed(nodes)]
@@ -140,7 +141,8 @@ def run_on_both(name: str, postgres: str, cluster: Sequence[str]) -> tuple[Outco
         lacking=LACKING.get(name, ""),
         commit=current_commit(),
     )
-    keep(name, result)
+    if not IS_NEWER:  # the table says which mode a program needs
+        keep(name, result)
     return reference, found
 
 

@@ -10,12 +10,16 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 NODE_MODULES = ROOT / ".venv" / "node_modules"
 JDBC = Path("/usr/share/java/postgresql.jar")
 INSTALL_S = 600
+NEWER_VARIABLE = "DSDB_POSTGRES_18"
+_INSTALLED = Path(tempfile.gettempdir()) / "dsdb-postgres-18"
+"""Outside the checkout, because the user `postgres` must be able to read it."""
 
 _DEBIAN = {
     "postgresql": lambda: Path("/usr/lib/postgresql").exists(),
@@ -47,6 +51,20 @@ def main() -> None:
             _run("update-rc.d", service, "disable")
     if shutil.which("npm") and not (NODE_MODULES / "pg-cursor").exists():
         _run("npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(NODE_MODULES.parent), "pg", "pg-cursor")
+    find_newer(installs="--long" in sys.argv[1:])
+
+
+def find_newer(*, installs: bool = False) -> Path | None:
+    """Return the folder of the programs of PostgreSQL 18.  installs: get it from conda-forge, if there is micromamba."""
+    if folder := os.environ.get(NEWER_VARIABLE):
+        return Path(folder)
+    if _INSTALLED.exists() and _INSTALLED.lstat().st_uid != os.geteuid():
+        return None  # another user's programs
+    if installs and not (_INSTALLED / "bin/initdb").exists() and shutil.which("micromamba"):
+        _run(
+            "micromamba", "create", "--yes", "--quiet", "--prefix", str(_INSTALLED), "--channel", "conda-forge", "postgresql=18", "pgvector"
+        )
+    return _INSTALLED / "bin" if (_INSTALLED / "bin/initdb").exists() else None
 
 
 def _run(*command: str) -> None:

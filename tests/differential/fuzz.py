@@ -25,7 +25,7 @@ from tests.differential.difference import difference
 from tests.differential.expressions import Expressions
 from tests.differential.peers import Dsdb, Outcome, Peer, Postgres
 from tests.differential.planner_queries import PlannerQueries, SimpleExpressions
-from tests.differential.postgres import NoPostgresError, run_postgres
+from tests.differential.postgres import NODE_OPTIONS, NoPostgresError, run_postgres
 from tests.differential.queries import Query
 from tests.differential.relations import Relations
 from tests.differential.schemas import Schemas, Table
@@ -203,7 +203,7 @@ def run_peers() -> Iterator[tuple[ProcessCluster, Postgres | None]]:
         except NoPostgresError as error:
             print(f"without PostgreSQL: {error}", flush=True)
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-fuzz-"))
-        yield stack.enter_context(ProcessCluster(Path(directory), nodes=3, launcher=LAUNCHER)), postgres
+        yield stack.enter_context(ProcessCluster(Path(directory), nodes=3, launcher=LAUNCHER, options=NODE_OPTIONS)), postgres
 
 
 @contextlib.contextmanager

@@ -22,7 +22,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
 from dsdb.cli.processes import ProcessCluster
-from tests.differential.postgres import NoPostgresError, run_postgres
+from tests.differential.postgres import NODE_OPTIONS, NoPostgresError, run_postgres
 from tests.differential.regress import REPOSITORY, SUITE, NoScriptsError
 
 RESULTS = REPOSITORY / "build" / "isolation"
@@ -46,7 +46,7 @@ def run_servers(nodes: int) -> Iterator[list[str]]:
     with run_postgres() as target, tempfile.TemporaryDirectory(prefix="dsdb-isolation-") as folder:
         with psycopg.connect(target, autocommit=True) as connection:
             connection.execute("CREATE ROLE root SUPERUSER LOGIN")
-        with ProcessCluster(Path(folder), nodes=nodes) as cluster:
+        with ProcessCluster(Path(folder), nodes=nodes, options=NODE_OPTIONS) as cluster:
             cluster.wait_replicated(3 if nodes >= 3 else 1)
             yield [*(node.address.rpartition(":")[2] for node in cluster.nodes), str(conninfo_to_dict(target)["port"])]
 

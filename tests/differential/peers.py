@@ -17,6 +17,7 @@ from dsdb.driver.results import Streamed
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
+from tests.differential.postgres import IS_NEWER
 
 Values = tuple[str | None, ...]
 
@@ -74,6 +75,8 @@ class Dsdb:
 
     def __init__(self, target: str | None = None) -> None:
         self.connection = dsdb.connect(autocommit=True) if target is None else dsdb.connect(target, autocommit=True)
+        if IS_NEWER:
+            self.connection.execute("SET postgres_version = 18")
 
     def run(self, sql: str) -> Outcome:
         try:

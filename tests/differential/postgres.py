@@ -22,8 +22,12 @@ from collections.abc import Iterator, Mapping
 
 import psycopg
 
+from tests.clients.install import NEWER_VARIABLE, find_newer
 from tests.cluster.cut_cluster import free_ports
 
+IS_NEWER = {"15": False, "18": True}[os.environ.get("DSDB_TEST_POSTGRES", "15")]
+"""Whether the suites, applications and comparisons run dsdb as 18, beside PostgreSQL 18."""
+NODE_OPTIONS = ("--postgres", "18") if IS_NEWER else ()
 INSTALL_S = 300
 START_S = 30.0
 _PACKAGED = pathlib.Path("/usr/lib/postgresql")
@@ -37,6 +41,10 @@ class NoPostgresError(Exception):
 
 def find_programs() -> pathlib.Path:
     """Return the folder of initdb and postgres, and install them if possible.  Raises NoPostgresError."""
+    if IS_NEWER:
+        if (newer := find_newer(installs=True)) is None:
+            raise NoPostgresError(f"{NEWER_VARIABLE} names no PostgreSQL 18, and installing it takes micromamba")
+        return newer
     found = _installed()
     if found is None and os.geteuid() == 0 and shutil.which("apt-get"):
         _install()

@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.clients.install import NEWER_VARIABLE, find_newer
 from tests.differential.postgres import NoPostgresError, find_programs
 from tests.migrate.chain import run_chain
 from tests.migrate.databases import PATIENCE_S
 from tests.migrate.lives.kinds import live
-from tests.migrate.lives.servers import NEWER_VARIABLE, Servers, find_newer
+from tests.migrate.lives.servers import Servers
 
 pytestmark = pytest.mark.long
 

@@ -4,7 +4,8 @@
     python -m tests.suites.run django:m-m asyncpg              a part of one, and all of another
     python -m tests.suites.run django --tests queries lookup   some tests, as their own runner names them
 
-The cluster has isolation_mode = 'postgres'.  The exit code is 1 if a result contradicts the lists in `failures`.
+The cluster has isolation_mode = 'postgres', or with DSDB_TEST_POSTGRES=18 only the option --postgres 18.
+The exit code is 1 if a result contradicts the lists in `failures`.
 `build/suites` keeps the output of each part.  Compare processor times only without --reuse: a shared machine's speed changes.
 """
 
@@ -22,7 +23,7 @@ import psycopg
 
 from bench.machine import read_machine
 from dsdb.cli.processes import NodeProcess
-from tests.differential.postgres import PostgresServer, find_programs
+from tests.differential.postgres import IS_NEWER, NODE_OPTIONS, PostgresServer, find_programs
 from tests.suites.asyncpg_suite import Asyncpg
 from tests.suites.django_suite import Django
 from tests.suites.psycopg_suite import Psycopg
@@ -31,6 +32,7 @@ from tests.suites.sqlalchemy_suite import SQLAlchemy
 from tests.suites.suite import RESULTS, Server, Suite
 
 SUITES: dict[str, Suite] = {suite.name: suite for suite in (Asyncpg(), Psycopg(), SQLAlchemy(), Django())}
+SUFFIX = "-18" if IS_NEWER else ""
 PART_S = 3600
 """Time after which a part counts as hung."""
 POSTGRES_DEFAULTS = {"fsync": "on", "autovacuum": "on", "shared_buffers": "128MB", "max_connections": 100}
@@ -48,12 +50,13 @@ def run_cluster() -> Iterator[Server]:
     with tempfile.TemporaryDirectory(prefix="dsdb-suites-") as folder, contextlib.ExitStack() as stack:
         nodes: list[NodeProcess] = []
         for number in (1, 2, 3):
-            nodes.append(NodeProcess(Path(folder) / f"n{number}", join=[node.address for node in nodes]))
+            nodes.append(NodeProcess(Path(folder) / f"n{number}", join=[node.address for node in nodes], options=NODE_OPTIONS))
             stack.callback(nodes[-1].kill)
             nodes[-1].start()
         gateway = Server("dsdb", int(nodes[-1].address.rpartition(":")[2]), "root", nodes[-1].pid)
-        with psycopg.connect(gateway.url(), autocommit=True) as connection:
-            connection.execute("SET CLUSTER SETTING isolation_mode = 'postgres'")
+        if not IS_NEWER:
+            with psycopg.connect(gateway.url(), autocommit=True) as connection:
+                connection.execute("SET CLUSTER SETTING isolation_mode = 'postgres'")
         yield gateway
         for node in nodes:
             if any("Traceback" in line for line in node.lines):
@@ -62,7 +65,7 @@ def run_cluster() -> Iterator[Server]:
 
 def run_part(suite: Suite, part: str, tests: Sequence[str], server: Server, *, may_reuse: bool) -> Run:
     """Run tests on a server, and keep their output and result.  may_reuse: return the kept result, if there is one."""
-    folder = suite.folder / part / server.name
+    folder = suite.folder / part / f"{server.name}{SUFFIX}"
     report, kept = folder / "report.xml", folder / "result.json"
     if may_reuse and kept.exists():
         return msgspec.json.decode(kept.read_bytes(), type=Run)
@@ -84,6 +87,8 @@ def run_part(suite: Suite, part: str, tests: Sequence[str], server: Server, *, m
 def compare(suite: Suite, parts: dict[str, Sequence[str]], reused: Sequence[str]) -> bool:
     """Run parts of a suite on new servers, and print the results.  Return whether they agree with the list of failures."""
     known = known_failures(FAILURES / f"{suite.name}.txt")
+    if IS_NEWER and (further := FAILURES / f"{suite.name}{SUFFIX}.txt").exists():
+        known |= known_failures(further)
     totals, agrees = [Run(), Run()], True
     with run_reference() as postgres, run_cluster() as gateway:
         for part, tests in parts.items():

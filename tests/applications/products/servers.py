@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dsdb.cli.processes import NodeProcess, ProcessCluster
-from tests.differential.postgres import PostgresServer
+from tests.differential.postgres import NODE_OPTIONS, PostgresServer
 from tests.migrate.databases import LOGICAL, run
 
 NODES = 3
@@ -21,7 +21,7 @@ class Servers:
 
     def __init__(self, postgres: PostgresServer, stores: Path) -> None:
         self.postgres = postgres
-        self.cluster = ProcessCluster(stores, nodes=0)
+        self.cluster = ProcessCluster(stores, nodes=0, options=NODE_OPTIONS)
         self._stores = stores
 
     @property

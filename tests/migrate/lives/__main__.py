@@ -24,10 +24,11 @@ import click
 
 from bench.sides.port import end_servers_on_sigterm
 from dsdb.cli.migrate.command import PAUSE_LIMIT_S
+from tests.clients.install import NEWER_VARIABLE, find_newer
 from tests.differential.postgres import find_programs
 from tests.migrate.lives.kinds import live, plan_of
 from tests.migrate.lives.life import FaultError
-from tests.migrate.lives.servers import NEWER_VARIABLE, Servers, find_newer
+from tests.migrate.lives.servers import Servers
 
 
 @click.command()

@@ -1,32 +1,13 @@
 """The servers that lives share: a PostgreSQL of each version, and dsdb with and without TLS.  Each starts when a life first needs it."""
 
 import contextlib
-import os
-import shutil
-import subprocess
 import tempfile
 from pathlib import Path
 
 from dsdb.cli.processes import ProcessCluster
 from dsdb.tls.authority import Authority, Validity
-from tests.differential.postgres import INSTALL_S, PostgresServer
+from tests.differential.postgres import PostgresServer
 from tests.migrate.databases import LOGICAL
-
-NEWER_VARIABLE = "DSDB_POSTGRES_18"
-_INSTALLED = Path(tempfile.gettempdir()) / "dsdb-postgres-18"
-"""Outside the checkout, because the user `postgres` must be able to read it."""
-
-
-def find_newer(*, installs: bool = False) -> Path | None:
-    """Return the folder of the programs of PostgreSQL 18.  installs: get it from conda-forge, if there is micromamba."""
-    if folder := os.environ.get(NEWER_VARIABLE):
-        return Path(folder)
-    if _INSTALLED.exists() and _INSTALLED.lstat().st_uid != os.geteuid():
-        return None  # another user's programs
-    if installs and not (_INSTALLED / "bin/initdb").exists() and shutil.which("micromamba"):
-        command = ["micromamba", "create", "--yes", "--quiet", "--prefix", _INSTALLED, "--channel", "conda-forge", "postgresql=18"]
-        subprocess.run(command, timeout=INSTALL_S, check=False)
-    return _INSTALLED / "bin" if (_INSTALLED / "bin/initdb").exists() else None
 
 
 class Servers:
