@@ -44,7 +44,7 @@ class Job:
         self._words = [word.format(minutes=f"{task.minutes:.3g}", seed=seed, part=task.part) for word in task.check.command.split()]
         self._log = folder / f"{task.check.name}-{seed}.log"
         with self._log.open("w") as log:
-            command = [sys.executable, "-u", "-m", *self._words]
+            command = ["env", f"DSDB_TEST_POSTGRES={task.check.postgres}", sys.executable, "-u", "-m", *self._words]
             self._process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
     def result(self, code: str) -> Run | None:

@@ -18,6 +18,8 @@ class Check(NamedTuple):
     """The least time of a search, or else the usual time of a part."""
     parts: Callable[[], Sequence[str]] = lambda: ("",)
     """Lists the pieces that run one at a time."""
+    postgres: str = "15"
+    """The version as which dsdb runs, and with which it is compared."""
 
     @property
     def is_search(self) -> bool:
@@ -80,7 +82,7 @@ _COMPARISONS = (
     *("ways_out", "derived_types", "harmless", "duckdb_dialect"),
 )
 
-CHECKS = (
+_AS_15 = (
     *(Check("simulators", name, f"tests.sim.{command} {SEARCH}") for name, command in _SIMULATORS.items()),
     Check("simulators", "model", "tests.model --jobs 1 --minutes {minutes} --first-seed {seed}"),
     Check("simulators", "blocks", f"tests.storage.columnar.search {SEARCH}", 2),
@@ -106,4 +108,9 @@ CHECKS = (
     Check("faults", "damage", "tests.faults.damage --bits 4 --seed {seed}", 1),
     Check("faults", "chain", "tests.migrate.chain --rounds 1 --seed {seed}", 3),
     Check("soak", "soak", f"tests.faults.soak {SEARCH}", 5),
+)
+_ALSO_AS_18 = {"suites", "programs", "compare-calls", "compare-queries", "pg-dump", "pitfalls", "fuzz", "text-forms"}
+CHECKS = (
+    *_AS_15,
+    *(each._replace(family="as-18", name=f"{each.name}-18", postgres="18") for each in _AS_15 if {each.family, each.name} & _ALSO_AS_18),
 )

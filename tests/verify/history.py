@@ -81,4 +81,5 @@ def report(checks: Sequence[Check], runs: Sequence[Run], code: str) -> Iterator[
         note = "" if shown[-1].code == code else "older code"
         yield row(check.family, check.name, shown[-1].commit, minutes, seeds, parts, len(failed), note).rstrip()
     for run in troubles:
-        yield f"\n{run.outcome} on {run.commit}: python -m {run.command}\n  output: {run.log}"
+        variable = "DSDB_TEST_POSTGRES=18 " * any(check.name == run.check and check.postgres == "18" for check in checks)
+        yield f"\n{run.outcome} on {run.commit}: {variable}python -m {run.command}\n  output: {run.log}"
