@@ -61,7 +61,11 @@ def _clocks(values: pa.Array) -> pa.Array:
 
 
 def _timestamps(values: pa.Array) -> pa.Array:
-    return _clocks(_within_years(values.view(pa.timestamp("us")), pa.int64(), DAY_MICROSECONDS))
+    moments = _within_years(values.view(pa.timestamp("us")), pa.int64(), DAY_MICROSECONDS)
+    try:
+        return _plain(moments.cast(pa.timestamp("s")))
+    except pa.ArrowInvalid:  # some have a fraction
+        return _clocks(moments)
 
 
 def _in_zone(values: pa.Array, zone: TimeZone) -> pa.Array | None:

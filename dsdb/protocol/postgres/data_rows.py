@@ -40,6 +40,8 @@ LISTED_ROWS_MIN = 4
 """The same holds for fewer rows, and the calls for each column."""
 SENT_BYTES = 128 << 10
 """Messages that are sent together.  A statement cannot be cancelled in the middle of them."""
+JOINED_BYTES_MAX = 64
+"""Longer values are not joined with their neighbours, which takes one more copy."""
 PIECE_ROWS = 1_024
 """Values that become Python objects in one call, which keeps the interpreter's lock."""
 
@@ -113,15 +115,29 @@ def field_messages(
     kind: str, batch: pa.RecordBatch, types: Sequence[SqlType], formats: Formats, are_binary: Sequence[bool]
 ) -> list[Messages]:
     """Encode a batch that has rows and columns as messages with a length before each value.  Texts are UTF-8.  kind: their type."""
-    fields = [fixed_values(np.full(len(batch), _ROW_HEAD.pack(b" ", 0, len(types))))]
+    # Neighbours that have the same size in each row become one field, because the cost depends on the number of fields.
+    fields: list[pa.Array] = []
+    fixed: list[npt.NDArray[Any]] = [np.full(len(batch), _ROW_HEAD.pack(b" ", 0, len(types)))]
     for array, type_, is_binary in zip(batch.columns, types, are_binary, strict=True):
         values = encode_column(array, type_, formats, is_binary=is_binary).view(pa.binary())
-        fields += fixed_values(pc.binary_length(values).fill_null(-1).to_numpy().astype(">i4")), values
+        lengths = pc.binary_length(values).fill_null(-1).to_numpy()
+        fixed.append(lengths.astype(">i4"))
+        if 0 < lengths[0] <= JOINED_BYTES_MAX and (lengths == lengths[0]).all():
+            _, offsets, data = values.buffers()
+            fixed.append(np.frombuffer(data, f"V{lengths[0]}", len(values), np.frombuffer(offsets, np.int32, 1, 4 * values.offset)[0]))
+        else:
+            fields += _side_by_side(fixed), values
+            fixed = []
+    fields += [_side_by_side(fixed)] if fixed else []
     # Taking the fields in the order of the rows is faster than `binary_join_element_wise`.  A NULL that is taken has no bytes.
     order = np.add.outer(np.arange(len(batch), dtype=np.int32), np.arange(len(fields), dtype=np.int32) * len(batch))
     _, offsets, data = pa.concat_arrays(fields).take(order.ravel()).buffers()
     bounds = np.frombuffer(offsets, np.int32, order.size + 1)[:: len(fields)]
     return with_heads(kind, bounds.astype(np.int64), np.frombuffer(data, np.uint8))
+
+
+def _side_by_side(parts: Sequence[npt.NDArray[Any]]) -> pa.Array:
+    return fixed_values(parts[0] if len(parts) == 1 else np.asarray(np.rec.fromarrays(parts)))
 
 
 def with_heads(kind: str, bounds: npt.NDArray[np.int64], data: npt.NDArray[np.uint8]) -> list[Messages]:
