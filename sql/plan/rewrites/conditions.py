@@ -8,6 +8,7 @@ from dsdb.sql.ir.properties import has_volatile, is_harmless, is_same
 from dsdb.sql.ir.relational import Relational, Select, SubQuery, TableInput, own_nodes
 from dsdb.sql.ir.rewriting import column_names, has_query, rewritten
 from dsdb.sql.ir.scalars import (
+    NULL_SAFE_COMPARATORS,
     And,
     Call,
     Case,
@@ -139,8 +140,19 @@ def normal_form(node: Scalar, *, is_negated: bool = False) -> Scalar:
         if isinstance(other, Constant) and other.value is not None:
             comparator = Comparator.EQ if comparator is Comparator.NOT_DISTINCT else comparator
             if comparator in (Comparator.EQ, Comparator.NE) and subject.type == BOOL and not isinstance(subject, Constant):
-                return normal_form(subject, is_negated=other.value is (comparator is Comparator.NE))
+                tested = normal_form(subject, is_negated=other.value is (comparator is Comparator.NE))
+                return _with_guarding_queries(tested) if node.operator in NULL_SAFE_COMPARATORS else tested
     return node if comparator is node.operator else comparison(comparator, left, right)
+
+
+def _with_guarding_queries(tested: Scalar) -> Scalar:
+    """Keep IS TRUE around a sub-query and the later conjuncts that may fail.  By itself, the sub-query would be tested last."""
+    free, guarded = list[Scalar](), list[Scalar]()
+    for part in conjuncts_of(tested):
+        (guarded if has_query(part) or (guarded and not is_harmless(part)) else free).append(part)
+    if len(guarded) < 2:
+        return tested
+    return connected(And, [*free, comparison(Comparator.NOT_DISTINCT, connected(And, guarded), constant(True, BOOL))])
 
 
 def order_conditions(node: Relational, context: Context) -> Relational:

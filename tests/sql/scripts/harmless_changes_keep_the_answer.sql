@@ -51,6 +51,12 @@ count
 2
 SELECT 1
 
+SELECT count(*) FROM facts WHERE (k IN (SELECT k FROM facts WHERE v = '20') AND v::int > 18 AND k <> 'kg') IS TRUE;
+---
+count
+1
+SELECT 1
+
 SELECT count(*) FROM facts a JOIN facts b USING (k) WHERE (a.k = 'age' AND b.v::int > 18) OR (a.k = 'kg' AND b.v::float8 > 1);
 ---
 count
