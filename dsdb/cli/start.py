@@ -63,6 +63,7 @@ from dsdb.node.node_config import (
 from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.node.store_directory import check_place, full_disk_at_start
 from dsdb.session.spans import checked_endpoint
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
 from dsdb.sql.resources.sized_cache import cached_bytes, eviction_listeners
 from dsdb.sql.types.collation import built_in_collations
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
@@ -177,6 +178,12 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
     "--wait-for-init", is_flag=True, help="With an empty store, wait until `dsdb init` founds the cluster of the nodes of --join."
 )
 @click.option(
+    "--postgres",
+    type=click.Choice(list(POSTGRES_VERSIONS)),
+    default=None,
+    help="The version of PostgreSQL that a new cluster behaves as; default: 15, with serializable transactions at every level.",
+)
+@click.option(
     "--http",
     default=f"127.0.0.1:{DEFAULT_HTTP_PORT}",
     show_default=True,
@@ -263,6 +270,7 @@ def start_command(
     advertise: str | None,
     join: str | None,
     wait_for_init: bool,
+    postgres: str | None,
     http: str,
     http_origin: tuple[str, ...],
     locality: str | None,
@@ -293,6 +301,7 @@ def start_command(
             advertise=parse_address(advertise, default_port=DEFAULT_PORT) if advertise else None,
             join=_addresses(join),
             waits_for_init=wait_for_init,
+            postgres_version=postgres,
             http=None if http == "off" else parse_address(http, default_port=DEFAULT_HTTP_PORT),
             http_origins=tuple(map(checked_origin, http_origin)),
             locality=_locality(locality),

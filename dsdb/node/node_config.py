@@ -68,6 +68,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Nodes of the cluster to join.  Without any, a new store founds a cluster."""
     waits_for_init: bool = False
     """A new store waits without a time limit: until it can join, or until `dsdb init` has it found the cluster."""
+    postgres_version: str | None = None
+    """The version of PostgreSQL of a cluster that this node founds.  The node warns if its cluster has another."""
     listed_as: Address | None = None
     """The address by which the lists of --join name this node, such as a machine's shared port; None: the advertised one."""
     processes: int = 1

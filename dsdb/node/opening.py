@@ -32,6 +32,7 @@ from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.damaged_store import ask_to_rejoin, open_repaired
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.store_directory import ENGINE, SPILL, count_processes, exchange_engine, full_disk_at_start, make_engine, open_engine
+from dsdb.sql.catalog.cluster_settings import founding_rows
 from dsdb.storage import formats
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.memory import MemoryEngine
@@ -158,16 +159,16 @@ def _founded(config: NodeConfig, engine: Engine | None, identity: StoreIdentity,
     """Write the identity into the engine, which is created if there is none.  Raises StorageError, OSError."""
     if engine is None:
         assert config.store is not None, "a store in memory always has its engine"
-        return make_engine(config.store, lambda new: _create_store(new, identity, reply))
-    _create_store(engine, identity, reply)
+        return make_engine(config.store, lambda new: _create_store(new, identity, reply, config.postgres_version))
+    _create_store(engine, identity, reply, config.postgres_version)
     return engine
 
 
-def _create_store(engine: Engine, identity: StoreIdentity, reply: JoinReply | None) -> None:
+def _create_store(engine: Engine, identity: StoreIdentity, reply: JoinReply | None, postgres_version: str | None = None) -> None:
     if reply is not None:
         # The node may restart without --join, so the addresses must become durable with its identity.
         Directory(engine).merge(reply.nodes)
-    Store.create(engine, identity, first=reply is None)
+    Store.create(engine, identity, first=reply is None, rows=founding_rows(postgres_version))
 
 
 async def _join(config: NodeConfig, network: Network, clock: Clock) -> JoinReply:

@@ -5,6 +5,8 @@ Invariants:
 - A directory of a newer format is refused, never misread.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
@@ -92,8 +94,8 @@ def check_identity(engine: Engine, identity: StoreIdentity) -> None:
         raise StoreFormatError(f"the engine does not belong to store {identity.store_id} of cluster {identity.cluster_id}")
 
 
-def create_store(engine: Engine, identity: StoreIdentity, *, first: bool) -> None:
-    """Write a store into an empty engine, durably.  first: also the two initial ranges."""
+def create_store(engine: Engine, identity: StoreIdentity, *, first: bool, rows: Sequence[tuple[bytes, bytes]] = ()) -> None:
+    """Write a store into an empty engine, durably.  first: also the two initial ranges, with these rows."""
     batch = engine.new_batch()
     write_identity(engine, batch, identity)
     if first:
@@ -105,5 +107,7 @@ def create_store(engine: Engine, identity: StoreIdentity, *, first: bool) -> Non
             start = HardState(term=INITIAL_TERM, commit=INITIAL_INDEX)
             put_new_replica(batch, state, Applied(INITIAL_INDEX, INITIAL_TERM, intents=0), hard_state=start)
             mvcc.put(batch, meta_key(span.end), BOOTSTRAP_TS, encode_descriptor(descriptor))
+        for key, value in rows:
+            mvcc.put(batch, key, BOOTSTRAP_TS, value)
     engine.write(batch)
     engine.sync()

@@ -38,7 +38,7 @@ from dsdb.sql.catalog.catalog import (
     pause_after,
     schema_of,
 )
-from dsdb.sql.catalog.cluster_settings import NEW_CLUSTER_VALUES, SETTINGS_KEY
+from dsdb.sql.catalog.cluster_settings import NEW_CLUSTER_VALUES, SETTINGS_KEY, decode_settings
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import (
     DEFAULT_DATABASE,
@@ -249,7 +249,7 @@ async def bootstrap(txn: Transaction) -> bool:
 
     The catalogue of an older release only gets the format that is in effect.
     """
-    (stored,) = await txn.get([VERSION_KEY])
+    stored, settings = await txn.get([VERSION_KEY, SETTINGS_KEY])
     if stored is not None:
         if (present := _encode(_version_and_format(stored))) != stored:
             txn.put(VERSION_KEY, present)
@@ -257,7 +257,7 @@ async def bootstrap(txn: Transaction) -> bool:
     database = DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name=DEFAULT_DATABASE)
     txn.put(VERSION_KEY, _encode((1, formats.CLUSTER)))
     txn.put(NEXT_ID_KEY, _encode(FIRST_FREE_ID))
-    txn.put(SETTINGS_KEY, _encode(NEW_CLUSTER_VALUES))
+    txn.put(SETTINGS_KEY, _encode(NEW_CLUSTER_VALUES | decode_settings(settings)))
     txn.put(system_key("database", database.database_id), _encode(database))
     txn.put(_name_key(_NO_PARENT, database.name), _encode(database.database_id))
     return True

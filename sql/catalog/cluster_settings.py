@@ -15,6 +15,7 @@ from enum import Enum
 
 import msgspec
 
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
 from dsdb.sql.types.builtin.boolean import on_or_off
 from dsdb.storage import formats
@@ -210,6 +211,15 @@ CLUSTER_SETTINGS = {
             description="Characters that a new password has at least.",
         ),
         ClusterSetting(
+            name="postgres_version",
+            kind=SettingKind.WORD,
+            default=0,
+            least=0,
+            most=len(POSTGRES_VERSIONS) - 1,
+            words=tuple(POSTGRES_VERSIONS),
+            description="Default of the session setting of this name, for sessions that begin later. dsdb start --postgres sets it.",
+        ),
+        ClusterSetting(
             name="rebalance_moves_max",
             kind=SettingKind.COUNT,
             default=64,
@@ -271,6 +281,13 @@ CLUSTER_SETTINGS = {
     )
 }
 """By name."""
+
+
+def founding_rows(postgres_version: str | None) -> list[tuple[bytes, bytes]]:
+    """Return the rows with which the first store of a cluster is created, so that no crash leaves a cluster of another version."""
+    if postgres_version is None:
+        return []
+    return [(SETTINGS_KEY, msgspec.msgpack.encode({"postgres_version": CLUSTER_SETTINGS["postgres_version"].read(postgres_version)}))]
 
 
 def decode_settings(stored: bytes | None) -> dict[str, float]:

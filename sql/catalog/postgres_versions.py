@@ -5,6 +5,7 @@ Invariants:
 - A version changes what a session sees, never what is stored.  Syntax and functions of 18 also work as 15.
 """
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 
@@ -12,13 +13,21 @@ class PostgresVersion(NamedTuple):
     """A major version."""
 
     number: int
+    constants: Mapping[str, str]
+    """Values of settings that no session changes."""
+    defaults: Mapping[str, str]
+    """Defaults of a session that begins as this version.  The cluster, the database, the role and the client override them."""
 
 
 POSTGRES_15 = PostgresVersion(
     number=15,
+    constants={"server_version": "15.0", "server_version_num": "150000"},
+    defaults={},
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
+    constants={"server_version": "18.0", "server_version_num": "180000"},
+    defaults={"isolation_mode": "postgres", "search_path": '"$user", public', "xmin_type": "xid"},
 )
 POSTGRES_VERSIONS = {"15": POSTGRES_15, "18": POSTGRES_18}
-"""By the value of the setting."""
+"""By the value of the setting.  The cluster setting stores the position."""

@@ -39,6 +39,8 @@ READ_S = 3.0
 CHANGE_TRIES = 20
 SESSION_TIMEOUTS = ("idle_in_transaction_session_timeout", "statement_timeout")
 """Session settings in milliseconds whose defaults are cluster settings."""
+SESSION_WORDS = ("isolation_mode", "postgres_version")
+"""The same for settings whose values are words."""
 
 _ENCODE = msgspec.msgpack.Encoder().encode
 
@@ -163,6 +165,4 @@ class ClusterSettings:
 def _session_defaults(values: dict[str, float]) -> dict[str, str]:
     """Return the session settings that cluster settings give."""
     defaults = {name: str(round(values[name] * 1000)) for name in SESSION_TIMEOUTS if name in values}
-    if "isolation_mode" in values:
-        defaults["isolation_mode"] = CLUSTER_SETTINGS["isolation_mode"].spelled(values["isolation_mode"])
-    return defaults
+    return defaults | {name: CLUSTER_SETTINGS[name].spelled(values[name]) for name in SESSION_WORDS if name in values}

@@ -12,6 +12,7 @@ from dsdb.sql.session.state.session_state import IDENTITY_SETTINGS
 def setting_rows(view: CatalogView) -> Rows:
     """Yield pg_settings.  As in PostgreSQL, it lacks the session's role and the users' own settings."""
     session = view.execution.session
+    of_version = {**session.settings.postgres.defaults, **session.settings.postgres.constants}
     for name, kind in sorted(SETTINGS.items()):
         if name in IDENTITY_SETTINGS:
             continue
@@ -31,7 +32,7 @@ def setting_rows(view: CatalogView) -> Rows:
             "min_val": least,
             "max_val": most,
             "enumvals": kind.words or None,
-            "boot_val": kind.default,
+            "boot_val": of_version.get(name, kind.default),
             "reset_val": Settings(session.defaults).default_level if name == "default_transaction_isolation" else first,
             "sourcefile": None,
             "sourceline": None,

@@ -1,6 +1,8 @@
 """SET, RESET and set_config(), and the settings with which a session begins.
 
-    dsdb ◂ the cluster ◂ ALTER DATABASE ◂ ALTER ROLE ◂ ALTER ROLE … IN DATABASE ◂ the client        each overrides those before it
+    dsdb ◂ postgres_version ◂ the cluster ◂ ALTER DATABASE ◂ ALTER ROLE ◂ ALTER ROLE … IN DATABASE ◂ the client
+
+Each overrides those before it.
 
 Invariants:
 - RESET, RESET ALL and DISCARD ALL return to the settings with which the session began.
@@ -178,6 +180,8 @@ def begin_settings(
     for name, value in of_client.items():
         check_may_set(name, role)
         _begin_with(session, catalog, name, value, "client")
+    if "postgres_version" in session.sources:
+        session.begin_as_version()
 
 
 def _begin_with(session: SessionState, catalog: CatalogSnapshot | None, name: str, value: str, source: str) -> None:

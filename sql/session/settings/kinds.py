@@ -194,7 +194,11 @@ _ALWAYS_ITERATES = "Without effect: a vector index is always searched until enou
 _WAYS = """async_append bitmapscan gathermerge hashagg hashjoin incremental_sort indexonlyscan material memoize mergejoin nestloop
     parallel_append parallel_hash partition_pruning seqscan sort tidscan"""
 
-CONSTANTS: Mapping[str, Setting] = dict([*_constants(OF_SERVER, is_fixed=True), *_constants(OF_SESSIONS, is_fixed=False)])
+CONSTANTS: Mapping[str, Setting] = {
+    **dict([*_constants(OF_SERVER, is_fixed=True), *_constants(OF_SESSIONS, is_fixed=False)]),
+    "server_version": Setting("15.0", "The version of PostgreSQL that postgres_version gives.", is_fixed=True),
+    "server_version_num": _fixed_number(150_000, "server_version as a number."),
+}
 """The settings that sessions do not store, because each change of a setting copies the others."""
 SETTINGS: Mapping[str, Setting] = {
     **CONSTANTS,
@@ -281,8 +285,6 @@ SETTINGS: Mapping[str, Setting] = {
         "origin", "replica: skip foreign keys and ordinary triggers. For superusers.", "enum", words=("origin", "replica", "local")
     ),
     "server_encoding": Setting("UTF8", "Encoding of stored text.", is_fixed=True),
-    "server_version": Setting("15.0", "The version of PostgreSQL whose dialect this is.", is_fixed=True),
-    "server_version_num": _fixed_number(150_000, "server_version as a number."),
     "session_authorization": Setting("root", "The session's user, by SET SESSION AUTHORIZATION; else who has logged in."),
     "session_memory": _memory("Memory that the session may take at its node, such as 64MB; 0: as much as is left for it."),
     "standard_conforming_strings": _bool("on", "off: a backslash in '…' begins an escape, as in E'…'."),

@@ -52,6 +52,10 @@ class Settings(dict[str, str]):
     holdings: Mapping[str, Holding] = {}
     """The memory of the large values, by name.  It returns when no version of the settings has the value any more."""
 
+    def __missing__(self, name: str) -> str:
+        """Return a constant that follows postgres_version.  Raises KeyError for other names."""
+        return self.postgres.constants[name]
+
     def with_values(self, values: Mapping[str, str], role_ids: RoleIds | None) -> "Settings":
         """Return changed settings without SET LOCAL.  role_ids: None if the roles stay."""
         changed = Settings({**self, **values})

@@ -204,6 +204,12 @@ class SessionState:
         self.change_setting(name, value)
         self.defaults[name.lower()], self.sources[name.lower()] = self.settings[name.lower()], source
 
+    def begin_as_version(self) -> None:
+        """Take the defaults of its version of PostgreSQL for the settings that `begin_with` has not given."""
+        if values := {name: value for name, value in self.settings.postgres.defaults.items() if name not in self.sources}:
+            self.defaults |= values
+            self._change(values, None, is_local=False)
+
     def begin_in(self, database: DatabaseDescriptor) -> None:
         """Take the settings that show the locale of the database, before the first statement."""
         names = {"lc_collate": database.lc_collate, "lc_ctype": database.lc_ctype}
@@ -295,7 +301,7 @@ class SessionState:
         """Return a setting as SHOW prints it, or else as it is stored.  Raises UndefinedObjectError."""
         key = name.lower()
         if key in CONSTANTS:
-            value = self.own_constants.get(key, CONSTANTS[key].default)
+            value = self.own_constants.get(key, self.settings.postgres.constants.get(key, CONSTANTS[key].default))
             return CONSTANTS[key].shown(value) if has_unit else value
         if key not in self.settings:
             if key in PATHS:
