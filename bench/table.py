@@ -24,14 +24,17 @@ README = ROOT / "README.md"
 FIGURES_VARIABLE = "BENCH_FIGURES"
 """Names another file for `keep`."""
 HEADLINES = {
-    "ORM operations with parameters, 1 client": "statements of Django and SQLAlchemy, 1 client at the node that issues timestamps",
-    "pgbench -S, 1 client": "`pgbench -S`, 1 client at that node",
-    "pgbench, 1 client": "`pgbench`, 1 client at that node",
+    "ORM operations with parameters, 1 client": "statements of Django and SQLAlchemy, 1 client",
+    "first statements on wide rows with parameters, 1 client": "wide schema, 1 client, empty caches",
+    "statements on wide rows after a minute of use, with parameters, 1 client": "wide schema, 1 client, after a minute of use",
+    "pgbench -S, 1 client": "`pgbench -S`, 1 client",
+    "pgbench, 1 client": "`pgbench`, 1 client",
     "TPC-C, 2 warehouses, 8 clients": "TPC-C in `postgres` mode, 2 warehouses with a tenth of the data, 8 clients",
     "TPC-H scale 1, 22 queries": "TPC-H at scale 1, 22 queries",
-    "node killed, writes pause": "pause of writes when a node is killed",
+    "900 connections offer 10 times the capacity": "overload: 900 connections, no pooler, 10 times the capacity, a timeout of 2 s",
+    "node killed, writes pause": "pause of writes when one of four nodes is killed, at 200 statements a second",
 }
-"""The README's figures, with their names there."""
+"""The README's figures, with their names and conditions there."""
 SCALE_OUT, LATENCY = "bench.scale_out", "bench.latency"
 PLOTS = {SCALE_OUT: ("rate-nodes.svg", "Rate against virtual nodes"), LATENCY: ("latency-rows.svg", "Latency against rows")}
 """Module → the file beside the page, and its description."""
