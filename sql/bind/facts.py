@@ -28,6 +28,8 @@ HAS_IDS = Flag("has ids")
 """The statement is part of a standard body, and names types by their ids."""
 REFERENCE = Fact[ViewReference]("reference")
 """The table that a name meant when the text was stored."""
+NAMED_COLUMNS = Fact[frozenset[str]]("named columns")
+"""On a table of pg_catalog in a stored query: the columns that the query names."""
 REFERENCE_PLACE = Fact[int]("reference place")
 """The place of a table's reference among those of the text."""
 SELECTION = Fact[tuple[str, int]]("selection")

@@ -17,17 +17,25 @@ class PostgresVersion(NamedTuple):
     """Values of settings that no session changes."""
     defaults: Mapping[str, str]
     """Defaults of a session that begins as this version.  The cluster, the database, the role and the client override them."""
+    has_newer_catalog: bool
+    """Whether the catalogue has the tables, columns, roles, collations and settings of 18."""
+    default_statistics_target: int | None
+    """How attstattarget and stxstattarget show the default."""
 
 
 POSTGRES_15 = PostgresVersion(
     number=15,
     constants={"server_version": "15.0", "server_version_num": "150000"},
     defaults={},
+    has_newer_catalog=False,
+    default_statistics_target=-1,
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
     constants={"server_version": "18.0", "server_version_num": "180000"},
     defaults={"isolation_mode": "postgres", "search_path": '"$user", public', "xmin_type": "xid"},
+    has_newer_catalog=True,
+    default_statistics_target=None,
 )
 POSTGRES_VERSIONS = {"15": POSTGRES_15, "18": POSTGRES_18}
 """By the value of the setting.  The cluster setting stores the position."""

@@ -47,8 +47,12 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, schema_name
 from dsdb.sql.catalog.table_caches import table_cache
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
-from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, VIRTUAL_BY_OID, is_virtual, virtual_schema
+from dsdb.sql.catalog.virtual.pg_catalog import (
+    FUNCTION_TABLES,
+    PG_CATALOG,
+    catalog_tables,
+)
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_by_oid, virtual_schema
 from dsdb.sql.ddl.core.objects import CatalogObject, MemberObject, Place
 from dsdb.sql.ddl.extensions import InstalledExtension, extensions_used_by
 from dsdb.sql.ddl.graph import KINDS, NON_RELATION_KINDS, with_parts
@@ -72,7 +76,6 @@ UTF8 = 6
 """PostgreSQL's number of the encoding."""
 USER_OID = 9
 """Oid of the session's user, if it has no role."""
-_SCHEMAS = (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
 _MEMBER_KINDS = {kind.DESCRIPTOR: kind for kind in KINDS if issubclass(kind, MemberObject)}
 _COMMENTED_KINDS = frozenset([*[kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")], DomainConstraint])
 _MemberT = TypeVar("_MemberT", bound=Member)
@@ -114,6 +117,9 @@ class CatalogView:
         self._execution, self._only = execution, only
         self.catalog = execution.catalog if catalog is None else catalog
         self.database_id = current_database(execution.catalog, execution.session).database_id
+        self.postgres = execution.session.settings.postgres
+        """The version that the session sees.  Each has its own cached rows."""
+        self._virtual = virtual_by_oid(self.postgres)
         self.lists_non_relations = not only
         """Whether it lists the objects that belong to no relation."""
         self.uses_session = False
@@ -176,6 +182,10 @@ class CatalogView:
     def tablespace_name(self, held: TableDescriptor | IndexDescriptor) -> str | None:
         """Return the name of an object's tablespace; None for the default."""
         return None if (found := tablespace_of(held, self.catalog)) is None else found.name
+
+    def statistics_target(self, target: int) -> int | None:
+        """Return a statistics target as the session sees it.  target: -1 for the default."""
+        return self.postgres.default_statistics_target if target < 0 else target
 
     def members(self, kind: type[_MemberT]) -> list[_MemberT]:
         """Return the database's descriptors of one kind, such as its domains."""
@@ -305,7 +315,7 @@ class CatalogView:
 
     def relations(self) -> Iterator[Relation]:
         """Yield the listed tables, views and sequences."""
-        listed = (*self.catalog.relations(self.database_id), *VIRTUAL_BY_OID.values()) if self._only is None else self._only
+        listed = (*self.catalog.relations(self.database_id), *self._virtual.values()) if self._only is None else self._only
         own = users_own(self.catalog, self.database_id, listed)
         return (each for each in own if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
 
@@ -323,7 +333,7 @@ class CatalogView:
     def holders(self, value: Datum) -> list[Relation] | None:
         """Return the relations that an object with an oid or a name may be or belong to; None if it may be any."""
         if isinstance(value, int):
-            if (virtual := VIRTUAL_BY_OID.get(value) or ROW_TYPES.get(value)) is not None:
+            if (virtual := self._virtual.get(ROW_TYPES[value].table_id if value in ROW_TYPES else value)) is not None:
                 return [virtual]
             if (ids := relation_ids_of(value)) is None:
                 return None
@@ -355,17 +365,18 @@ class CatalogView:
         return any(found.hidden and found.identity is not None and found.identity.sequence_id == sequence.sequence_id for found in columns)
 
     def _named(self, names: Collection[str]) -> Iterator[Relation]:
+        schemas = (SYSTEM_TABLES, INFORMATION_TABLES, catalog_tables(self.postgres))
         for name in names:
             for schema_id in self._schema_ids:
                 found = self.catalog.table(schema_id, name) or self.catalog.sequence(schema_id, name)
                 if found is not None:
                     yield found
-            yield from (tables[name] for tables in _SCHEMAS if name in tables and name not in FUNCTION_TABLES)
+            yield from (tables[name] for tables in schemas if name in tables and name not in FUNCTION_TABLES)
 
     def relation(self, oid: int) -> Relation | None:
         """Find a table, view or sequence of this database by oid."""
-        if oid in VIRTUAL_BY_OID:
-            return VIRTUAL_BY_OID[oid]
+        if oid in self._virtual:
+            return self._virtual[oid]
         number = descriptor_id(oid)
         found = self.catalog.table_by_id(number) or self.catalog.sequence_by_id(number)
         return found if found is not None and found.database_id == self.database_id else None

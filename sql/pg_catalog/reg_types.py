@@ -18,7 +18,7 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.object_ids import collation_oid, descriptor_id, object_oid, role_oid, type_oid
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_OIDS
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG, catalog_tables
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.ddl.routines.built_in import (
     FUNCTION_ENTRIES,
@@ -64,7 +64,7 @@ def relation_id(view: CatalogView, text: str) -> int:
     """Return the oid of a named table, view, sequence or index.  Raises UndefinedTableError."""
     parts = view.parts_of(text)
     if len(parts) > 1 and parts[-2] in VIRTUAL_SCHEMAS:
-        return virtual_table(parts[-2], parts[-1]).table_id
+        return virtual_table(parts[-2], parts[-1], view.postgres).table_id
     found = view.names.relation(parts)
     if found is not None:
         return relation_oid(found)
@@ -72,7 +72,7 @@ def relation_id(view: CatalogView, text: str) -> int:
         return object_oid(type_.row_type_id)
     if (indexed := view.names.index(parts)) is not None:
         return next(index.oid for index in view.indexes_of(indexed[0]) if index.index is indexed[1])
-    if len(parts) == 1 and (known := CATALOG_TABLES.get(parts[0])) is not None:
+    if len(parts) == 1 and (known := catalog_tables(view.postgres).get(parts[0])) is not None:
         return known.table_id
     return relation_oid(view.names.table(parts))
 

@@ -115,6 +115,8 @@ class CachedTable:
         self._execution, self._table, self._produce = execution, table, produce
         self._view = CatalogView(execution)
         self._catalog, self._cache = execution.catalog, execution.services.catalog_rows
+        self._versions = (table.version, self._view.postgres.number)
+        """Of the columns and of the values.  A stored query may read the columns of another version than its session's."""
         self._layout = layout_of(table)
         self._is_one_part = self._layout.holders is None
         self._parts: dict[int, IndexedRows] = {}
@@ -180,11 +182,11 @@ class CachedTable:
 
     def _cached(self, oid: int | None, context: object, relation: Relation | None) -> _Part | None:
         """Return a part that serves the statement.  oid: None for all parts together; context: None for one that any session can use."""
-        part: _Part | None = self._cache.get((self._table.table_id, self._view.database_id, oid, context))
+        part: _Part | None = self._cache.get((self._table.table_id, self._view.database_id, oid, (self._versions, context)))
         return part if part is not None and part.serves(self._catalog, relation) else None
 
     def _keep(self, oid: int | None, context: object, part: _Part) -> None:
         size = PART_BYTES + len(part.rows) * len(self._table.columns) * VALUE_BYTES
         with self._cache.changing:
             self._cache.note_database(self._view.database_id, self._catalog)
-            self._cache.keep((self._table.table_id, self._view.database_id, oid, context), part, size)
+            self._cache.keep((self._table.table_id, self._view.database_id, oid, (self._versions, context)), part, size)

@@ -78,7 +78,9 @@ _OBJECTS = {
     "da": _OF_SCHEMAS.format("pro", "pg_proc", ", pg_get_function_arguments(o.oid) AS arguments") + " AND prokind = 'a'",
     "dm": _RELATIONS.format("c.relispopulated AS is_populated", "m"),
     "do": _OF_SCHEMAS.format("opr", "pg_operator", ", oprleft::regtype::text AS left_type, oprright::regtype::text AS right_type"),
-    "dO": _OF_SCHEMAS.format("coll", "pg_collation", ", coalesce(colliculocale, collcollate) AS locale"),
+    "dO": _OF_SCHEMAS.format(
+        "coll", "pg_collation", ", coalesce(collcollate, to_json(o) ->> 'colllocale', to_json(o) ->> 'colliculocale') AS locale"
+    ),
     "dP": _RELATIONS.format("pg_get_partkeydef(c.oid) AS partition_key", "p"),
     "dX": _OF_SCHEMAS.format("stx", "pg_statistic_ext", ", pg_get_statisticsobjdef(o.oid) AS definition"),
 }

@@ -91,6 +91,7 @@ class StatementBinder:
             given=by_key(session.given_tables),
             search_path=self.names.path,
             has_schema=partial(_has_schema, self.names),
+            postgres=session.settings.postgres,
             settings=partial(_session_values, session, self.names),
             find_type=partial(_find_type, self.names, self.access),
             access=self.access,

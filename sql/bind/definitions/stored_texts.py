@@ -37,7 +37,7 @@ from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.policies import POLICY_ROW
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import OID_END
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import NEWER_TABLES
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME
@@ -260,7 +260,7 @@ def _object_text(text: str, type_: SqlType, names: Names) -> str:
         if (index := names.index(parts)) is not None:
             return f"{quoted_name(names.schema_of(index[0]))}.{quoted_name(index[1].name)}"
         relation = names.relation(parts)
-        if relation is not None or parts[-1] not in CATALOG_TABLES:
+        if relation is not None or parts[-1] not in NEWER_TABLES:
             relation = relation or names.table(parts)
             number = relation.table_id if isinstance(relation, TableDescriptor) else relation.sequence_id
     return text if number is None or not 0 < object_oid(number) < OID_END else str(object_oid(number))

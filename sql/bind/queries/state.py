@@ -14,6 +14,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.facts import NAMED_COLUMNS
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
@@ -29,7 +30,7 @@ from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, sequence_table
+from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG, catalog_tables, sequence_table, table_with_columns
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.functions.row_ids import ROW_ID
@@ -207,7 +208,8 @@ class QueryState:
         schema, parts = node.db, tuple(part.name for part in node.parts)
         if schema in VIRTUAL_SCHEMAS:
             self.names.check_database(parts)
-            return virtual_table(schema, node.name, position=position_of(node))
+            own = self._catalog_table(node) if schema == PG_CATALOG else None
+            return own or virtual_table(schema, node.name, self.context.postgres, position=position_of(node))
         if not schema and given and (transition := given.get(transition_key(node.name))) is not None:
             return given_descriptor(transition[0], node.name, transition[1])
         if not schema and node.name in given and self.names.find_table(parts) is None:
@@ -217,9 +219,13 @@ class QueryState:
             if self.context.access is not None:
                 self.context.access.check(found, Right.SELECT)
             return sequence_table(found)
-        if found is None and not schema and node.name in CATALOG_TABLES:
-            return CATALOG_TABLES[node.name]
+        if found is None and not schema and (own := self._catalog_table(node)) is not None:
+            return own
         return found or self.names.table(parts, position=position_of(node))
+
+    def _catalog_table(self, node: exp.Table) -> TableDescriptor | None:
+        named, postgres = NAMED_COLUMNS.get(node), self.context.postgres
+        return catalog_tables(postgres).get(node.name) if named is None else table_with_columns(node.name, named, postgres)
 
     def with_virtual(self, source: BaseSource, columns: tuple[RelationColumn, ...]) -> tuple[tuple[RelationColumn, ...], dict[str, Scalar]]:
         """Give the virtual ones among the columns of a table other DuckDB names.  Also return the expression for each of these."""

@@ -17,6 +17,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
 from dsdb.sql.bind.stored.notes import annotation_of, note_since
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15, PostgresVersion
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import Use
@@ -146,6 +147,7 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     is_xmin_xid: bool = False
     """Whether xmin has PostgreSQL's type.  Released programs read it as a bigint."""
     names: Names | None = None
+    postgres: PostgresVersion = POSTGRES_15
     allows_nan: bool = False
     """The setting allow_nan."""
     has_wide_numerics: bool = False

@@ -11,7 +11,7 @@ from functools import lru_cache
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.bind.facts import HAS_IDS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
+from dsdb.sql.bind.facts import HAS_IDS, NAMED_COLUMNS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
@@ -23,6 +23,7 @@ from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
+from dsdb.sql.catalog.virtual.pg_catalog import NEWER_TABLES
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_expression, parse_general
 from dsdb.sql.parse.trees import START, copy_of, find_all, walk
@@ -66,6 +67,7 @@ def body_statements(body: str, references: Sequence[ViewReference] | None) -> li
         for node in named_tables(tree):
             REFERENCE.set(node, next(left))
         mark_stored_calls(tree)
+        _mark_catalog_tables(tree)
         HAS_IDS.put(tree)
     return statements
 
@@ -145,6 +147,13 @@ def _mark_selections(text: str, trees: Sequence[exp.Expr]) -> None:
         SELECTION.set(node, (text, number))
 
 
+def _mark_catalog_tables(tree: exp.Expr) -> None:
+    for node in find_all(tree, exp.Table):
+        if node.name in NEWER_TABLES:
+            columns = find_all(node.parent_select or tree, exp.Column)
+            NAMED_COLUMNS.set(node, frozenset([each.name for each in columns if each.table == node.alias_or_name]))
+
+
 def uses_type(stored: StoredText, table: TableDescriptor, labels: EnumLabels, names: Names) -> bool:
     """Tell whether a stored text has a type, by its id or by its name."""
     if labels.type_id in ids_in(stored.text):
@@ -159,6 +168,8 @@ def _parsed(text: str, use: Use) -> exp.Expr:
     tables = named_tables(tree)
     _mark_selections(text, [tree])
     mark_stored_calls(tree)
+    if "pg_" in text:
+        _mark_catalog_tables(tree)
     for node in walk(tree):
         START.remove(node)
         if node.is_string:

@@ -5,12 +5,17 @@ Invariants:
 """
 
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS, INFORMATION_SCHEMA, INFORMATION_TABLES
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
+from dsdb.sql.catalog.virtual.pg_catalog import (
+    CATALOG_TABLES,
+    FUNCTION_TABLES,
+    NEWER_TABLES,
+    PG_CATALOG,
+)
 
 _FIRST_OID = 14_000
 _RELATIONS = [
     (schema, table)
-    for schema, tables in ((INFORMATION_SCHEMA, INFORMATION_TABLES), (PG_CATALOG, CATALOG_TABLES))
+    for schema, tables in ((INFORMATION_SCHEMA, INFORMATION_TABLES), (PG_CATALOG, CATALOG_TABLES | NEWER_TABLES))
     for table in tables.values()
     if table.name not in FUNCTION_TABLES
 ]

@@ -13,8 +13,15 @@ import difflib
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.postgres_versions import PostgresVersion
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES, VIRTUAL_DATABASE_ID
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
+from dsdb.sql.catalog.virtual.pg_catalog import (
+    CATALOG_TABLES,
+    FUNCTION_TABLES,
+    NEWER_TABLES,
+    PG_CATALOG,
+    catalog_tables,
+)
 from dsdb.sql.catalog.virtual.system_definitions import SYSTEM_DEFINITIONS
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.text.names import hint_of_like
@@ -47,6 +54,12 @@ SYSTEM_TABLES = {name: _described(number, name) for number, name in enumerate(SY
 
 _TABLES = {SYSTEM_SCHEMA: SYSTEM_TABLES, INFORMATION_SCHEMA: INFORMATION_TABLES, PG_CATALOG: CATALOG_TABLES}
 VIRTUAL_BY_OID = {table.table_id: table for tables in _TABLES.values() for table in tables.values() if table.name not in FUNCTION_TABLES}
+_NEWER_BY_OID = VIRTUAL_BY_OID | {table.table_id: table for table in NEWER_TABLES.values() if table.name not in FUNCTION_TABLES}
+
+
+def virtual_by_oid(postgres: PostgresVersion) -> dict[int, TableDescriptor]:
+    """Return the virtual tables that a session sees."""
+    return _NEWER_BY_OID if postgres.has_newer_catalog else VIRTUAL_BY_OID
 
 
 def is_virtual(table: TableDescriptor) -> bool:
@@ -56,7 +69,7 @@ def is_virtual(table: TableDescriptor) -> bool:
 
 def virtual_schema(table: TableDescriptor) -> str:
     """Return the schema of a virtual table; empty for a sequence that is read as a table.  It may be bound as a view."""
-    named = ((schema, tables[table.name]) for schema, tables in _TABLES.items() if table.name in tables)
+    named = ((schema, tables[table.name]) for schema, tables in (*_TABLES.items(), (PG_CATALOG, NEWER_TABLES)) if table.name in tables)
     return next((schema for schema, own in named if (own.table_id, own.columns) == (table.table_id, table.columns)), "")
 
 
@@ -65,13 +78,14 @@ def shows_catalog(table: TableDescriptor) -> bool:
     return virtual_schema(table) != SYSTEM_SCHEMA
 
 
-def virtual_table(schema: str, name: str, *, position: int | None = None) -> TableDescriptor:
+def virtual_table(schema: str, name: str, postgres: PostgresVersion, *, position: int | None = None) -> TableDescriptor:
     """Find a virtual table by schema and name.  Raises UndefinedTableError."""
     if schema == SYSTEM_SCHEMA:
         return system_table(name, position=position)
-    found = _TABLES[schema].get(name)
+    tables = catalog_tables(postgres) if schema == PG_CATALOG else _TABLES[schema]
+    found = tables.get(name)
     if found is None:
-        hint = why_absent(f"{schema}.{name}", "relations") or hint_of_like(name, _TABLES[schema])
+        hint = why_absent(f"{schema}.{name}", "relations") or hint_of_like(name, tables)
         raise UndefinedTableError(f'relation "{schema}.{name}" does not exist', hint=hint, position=position)
     return found
 

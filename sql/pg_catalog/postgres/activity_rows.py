@@ -178,7 +178,8 @@ async def encryption_rows(view: CatalogView, _: Wanted) -> list[Fields]:
 
 async def kerberos_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_gssapi: no session uses it."""
-    return [{"pid": info.pid, "gss_authenticated": False, "encrypted": False} for info in await all_sessions(view)]
+    unused: Fields = {"gss_authenticated": False, "encrypted": False, "credentials_delegated": False}
+    return [unused | {"pid": info.pid} for info in await all_sessions(view)]
 
 
 async def statement_rows(view: CatalogView, _: Wanted) -> list[Fields]:

@@ -70,12 +70,13 @@ def _work(counts: DatabaseCounts) -> Fields:
         "sessions_abandoned": counts.abandoned,
         "sessions_fatal": counts.fatal,
         "sessions_killed": counts.killed,
+        **_zeros("parallel_workers_to_launch parallel_workers_launched"),
         "stats_reset": counts.since_us,
     }
 
 
 async def _conflict_rows(view: CatalogView, _: Wanted) -> list[Fields]:
-    none = _zeros("confl_tablespace confl_lock confl_snapshot confl_bufferpin confl_deadlock")
+    none = _zeros("confl_tablespace confl_lock confl_snapshot confl_bufferpin confl_deadlock confl_active_logicalslot")
     return [none | {"datid": object_oid(each.database_id), "datname": each.name} for each in view.catalog.databases()]
 
 
@@ -126,6 +127,7 @@ def _uses(view: CatalogView, table: TableDescriptor, counts: TableCounts) -> Fie
         "n_tup_upd": counts.updated,
         "n_tup_del": counts.deleted,
         "n_tup_hot_upd": 0,
+        "n_tup_newpage_upd": 0,
     }
 
 
@@ -141,6 +143,8 @@ async def _table_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
             "last_autoanalyze": None if known is None or known.made_us <= counts.analyzed_us else known.made_us,
             "analyze_count": counts.analyzes,
             "autoanalyze_count": counts.renewals,
+            "total_vacuum_time": 0.0,
+            "total_autovacuum_time": 0.0,
         }
         rows.append(_uses(view, table, counts) | estimates | _zeros("vacuum_count autovacuum_count"))
     return rows
@@ -228,12 +232,14 @@ def _one_row(row: Fields) -> _View:
 
 
 _BUFFERS = "buffers_checkpoint buffers_clean maxwritten_clean buffers_backend buffers_backend_fsync buffers_alloc"
-_NO_TIMES: Fields = {"checkpoint_write_time": 0.0, "checkpoint_sync_time": 0.0}
+_CHECKPOINTS = "num_timed num_requested num_done restartpoints_timed restartpoints_req restartpoints_done buffers_written slru_written"
+_NO_TIMES: Fields = {"checkpoint_write_time": 0.0, "checkpoint_sync_time": 0.0, "write_time": 0.0, "sync_time": 0.0}
 
 
 COUNTER_VIEWS: Mapping[str, _View] = {
     "pg_stat_archiver": _one_row(_zeros("archived_count failed_count")),
     "pg_stat_bgwriter": _one_row(_zeros(f"checkpoints_timed checkpoints_req {_BUFFERS}") | _NO_TIMES),
+    "pg_stat_checkpointer": _one_row(_zeros(_CHECKPOINTS) | _NO_TIMES),
     "pg_stat_database": _database_rows,
     "pg_stat_database_conflicts": _conflict_rows,
     "pg_stat_progress_analyze": partial(_progress_rows, [Command.ANALYZE]),

@@ -30,6 +30,7 @@ def publication_rows(view: CatalogView) -> Rows:
             "puballtables": each.has_all_tables,
             **{f"pub{command}": command in each.commands for command in COMMANDS},
             "pubviaroot": each.is_via_root,
+            "pubgencols": "n",
         }
 
 
@@ -122,6 +123,10 @@ async def slot_rows(view: CatalogView, _: Wanted) -> list[Fields]:
             "wal_status": kept.status(slot),
             "safe_wal_size": kept.left(slot) or None,
             "two_phase": slot.is_two_phase,
+            "conflicting": False,
+            "invalidation_reason": None if kept.left(slot) else "wal_removed",
+            "failover": False,
+            "synced": False,
         }
         for slot, pid in slots
     ]

@@ -142,7 +142,11 @@ def attribute_rows(view: CatalogView) -> Rows:
     for relation in view.relations():
         table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            own: Fields = {"attrelid": relation_oid(relation), "attnum": number}
+            own: Fields = {
+                "attrelid": relation_oid(relation),
+                "attnum": number,
+                "attstattarget": view.statistics_target(column.statistics_target),
+            }
             own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id)
             own["attnotnull"] = not column.nullable or table is not relation
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
@@ -151,15 +155,16 @@ def attribute_rows(view: CatalogView) -> Rows:
             yield _type_columns(column.type) | _attribute(column) | own
     for composite in composites(view):
         for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
-            yield _type_columns(type_) | {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
+            own = {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
+            yield _type_columns(type_) | own | {"attstattarget": view.statistics_target(-1)}
     for found in view.indexes():
         types = {column.column_id: (column.name, column.type) for column in found.table.columns}
         types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}
         targets = dict(enumerate(found.index.statistics_targets, start=1))
         for number, column_id in enumerate([*(part.column_id for part in found.index.columns), *found.index.stored], start=1):
             name, type_ = types[column_id]
-            own = {"attrelid": found.oid, "attname": name, "attnum": number, "attstattarget": targets.get(number, -1)}
-            yield _type_columns(type_) | own
+            own = {"attrelid": found.oid, "attname": name, "attnum": number}
+            yield _type_columns(type_) | own | {"attstattarget": view.statistics_target(targets.get(number, -1))}
 
 
 def _is_older_dump(view: CatalogView) -> bool:
@@ -172,7 +177,6 @@ def _attribute(column: ColumnDescriptor) -> Fields:
     identity = column.identity
     return {
         "attname": column.name,
-        "attstattarget": column.statistics_target,
         "attstorage": _STORAGES.get(column.storage) or entry_of(column.type).storage,
         "attcompression": column.compression[:1],
         "attoptions": column.parameters or None,
@@ -195,7 +199,6 @@ def _type_columns(type_: SqlType) -> Fields:
         "attndims": int(type_.is_array),
         "attislocal": True,
         "attcacheoff": -1,
-        "attstattarget": -1,
         "attcompression": "",
         "attidentity": "",
         "attgenerated": "",

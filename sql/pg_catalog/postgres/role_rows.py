@@ -1,5 +1,6 @@
 """Rows of the tables about roles, and of pg_policy and pg_policies."""
 
+import zlib
 from collections.abc import Iterator
 
 import msgspec
@@ -78,6 +79,7 @@ def group_rows(view: CatalogView) -> Rows:
     for role in all_roles(view.catalog):
         for membership in role.member_of:
             yield {
+                "oid": zlib.crc32(b"%d %d" % (membership.role_id, role.role_id)) >> 1,
                 "roleid": role_oid(membership.role_id),
                 "member": role_oid(role.role_id),
                 "grantor": role_oid(ROOT.role_id),

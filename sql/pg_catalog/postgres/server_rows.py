@@ -87,6 +87,7 @@ def database_rows(view: CatalogView) -> Rows:
             "datcollate": database.lc_collate,
             "datctype": database.lc_ctype,
             "daticulocale": database.icu_locale,
+            "datlocale": database.icu_locale,
             "datcollversion": None if database.locale is None or database.locale.of_keys is None else icu_version(),
         }
 
@@ -154,6 +155,7 @@ def _collation(collation: Collation, libc_locale: str | None) -> Fields:
         "collcollate": libc_locale,
         "collctype": libc_locale,
         "colliculocale": collation.locale if libc_locale is None else None,
+        "colllocale": collation.locale if libc_locale is None else None,
         "collversion": None if order_of(collation) is None else icu_version(),
     }
 

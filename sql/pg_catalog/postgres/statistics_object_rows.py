@@ -21,7 +21,7 @@ def statistics_object_rows(view: CatalogView) -> Rows:
             "stxname": desc.name,
             "stxnamespace": schema_oid(desc.schema_id),
             "stxowner": role_oid(desc.owner_id),
-            "stxstattarget": desc.target,
+            "stxstattarget": view.statistics_target(desc.target),
             "stxkeys": tuple([names.index(name) + 1 for name in present_keys(desc, each.table)[0]]),
             "stxkind": (*[STATISTICS_KINDS[kind] for kind in desc.kinds], *["e"] * bool(desc.expressions)),
             "stxexprs": ", ".join(_expressions(each, view.display())) or None,

@@ -33,6 +33,8 @@ def _subscription(view: CatalogView, found: Progress) -> Rows:
         "subslotname": row.slot_name,
         "subsynccommit": row.synchronous_commit,
         "subpublications": row.publications,
+        "subpasswordrequired": True,
+        "suborigin": "any",
     }
 
 
@@ -50,6 +52,7 @@ def _activity(view: CatalogView, found: Progress) -> Rows:
         return
     yield {
         **fields,
+        "worker_type": "apply",
         "pid": process_id(row.node_id, 0),
         "received_lsn": lsn_or_null(max(report.received_lsn, found.origin.lsn)),
         "last_msg_send_time": report.sent_us or None,

@@ -10,8 +10,8 @@ Invariants:
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 
-from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, TABLE_OID
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, NEWER_TABLES, TABLE_OID
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows, Wanted
 from dsdb.sql.pg_catalog.postgres import (
     activity_rows,
@@ -36,7 +36,7 @@ from dsdb.sql.pg_catalog.postgres.partition_rows import inheritance_rows, partit
 from dsdb.sql.pg_catalog.postgres.statistics_object_rows import statistics_object_rows
 from dsdb.sql.pg_catalog.postgres.statistics_rows import relation_blocks
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import BOOL, SqlType
+from dsdb.sql.types.sql_type import BOOL, INTERNAL_CHAR, SqlType
 from dsdb.storage.datum import Datum
 
 _TABLES: Mapping[str, Callable[[CatalogView], Rows]] = {
@@ -127,6 +127,8 @@ _LIVE_COLUMNS: Mapping[str, Mapping[str, Callable[[CatalogView, int], Datum]]] =
     "pg_class": {"reltuples": statistics_rows.estimated_rows, "relpages": relation_blocks}
 }
 """The volatile columns of cached rows.  Each function gets the oid of a row, and returns None to leave the cached value."""
+_DEFAULTS: Mapping[tuple[str, SqlType], Datum] = {("conenforced", BOOL): True, ("substream", INTERNAL_CHAR): "f"}
+"""The values of columns that a row does not name, unless they are 0, false or NULL."""
 _VIEWS_FROM = 12_000
 """The least oid of a view.  Columns of views can be NULL, and most columns of tables cannot."""
 
@@ -138,43 +140,46 @@ def is_fetched(table: TableDescriptor) -> bool:
 
 async def fetched_rows(view: CatalogView, table: TableDescriptor, wanted: Wanted) -> list[Row]:
     """Return the rows of such a table.  Raises PortError."""
-    return list(_as_rows(table.name, await _FETCHED_TABLES[table.name](view, wanted)))
+    return list(_as_rows(table, await _FETCHED_TABLES[table.name](view, wanted)))
 
 
 def catalog_rows(table: TableDescriptor) -> Callable[[CatalogView], Iterator[Row]]:
     """Return the function that makes the rows of any other table."""
-    return partial(_produced, table.name)
+    return partial(_produced, table)
 
 
 def with_live_columns(view: CatalogView, table: TableDescriptor, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
     """Return cached rows with the present values in the columns at some positions."""
     for name, value_of in _LIVE_COLUMNS[table.name].items() if table.name in _LIVE_COLUMNS else ():
-        names: Sequence[str] = _columns(table.name)[0]
+        names: Sequence[str] = _columns(table.name, table.version)[0]
         if (at := names.index(name)) in wanted:
             values = [value_of(view, oid) if isinstance(oid := row[names.index("oid")], int) else None for row in rows]
             rows = [row if value is None else (*row[:at], value, *row[at + 1 :]) for row, value in zip(rows, values)]
     return rows
 
 
-def _produced(name: str, view: CatalogView) -> Iterator[Row]:
-    return _as_rows(name, _TABLES[name](view) if name in _TABLES else ())
+def _produced(table: TableDescriptor, view: CatalogView) -> Iterator[Row]:
+    return _as_rows(table, _TABLES[table.name](view) if table.name in _TABLES else ())
 
 
-def _as_rows(name: str, rows: Iterable[Fields]) -> Iterator[Row]:
-    names, missing = _columns(name)
+def _as_rows(table: TableDescriptor, rows: Iterable[Fields]) -> Iterator[Row]:
+    names, missing = _columns(table.name, table.version)
     return (tuple(map(row.get, names, missing)) for row in rows)
 
 
 @cache
-def _columns(name: str) -> tuple[tuple[str, ...], Row]:
+def _columns(name: str, version: int) -> tuple[tuple[str, ...], Row]:
     """Return the names of a table's columns, and their values in a row that does not name them."""
-    table = CATALOG_TABLES[name]
-    missing = [table.table_id if column.name == TABLE_OID else _missing(table, column.type) for column in table.columns]
+    table = NEWER_TABLES[name] if NEWER_TABLES[name].version == version else CATALOG_TABLES[name]
+    missing = [table.table_id if column.name == TABLE_OID else _missing(table, column) for column in table.columns]
     return tuple([column.name for column in table.columns]), tuple(missing)
 
 
-def _missing(table: TableDescriptor, type_: SqlType) -> Datum:
+def _missing(table: TableDescriptor, column: ColumnDescriptor) -> Datum:
     """Return the value of a column that a row does not name.  In a view it is NULL, because 0 would claim a count that nobody keeps."""
+    type_ = column.type
+    if (column.name, type_) in _DEFAULTS:
+        return _DEFAULTS[column.name, type_]
     if table.table_id >= _VIEWS_FROM:
         return None
     return False if type_ == BOOL else 0.0 if type_.is_float else 0 if type_.is_numeric else None

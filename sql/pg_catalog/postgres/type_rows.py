@@ -84,7 +84,7 @@ def type_rows(view: CatalogView) -> Rows:
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
     yield from _domain_types(view)
     yield from _range_types(view)
-    yield from _own_types()
+    yield from _own_types(view)
     for entry in TYPE_ENTRIES:
         place = {"typnamespace": view.extension_schema_oid(EXTENSION_OF_TYPE.get(entry.oid))}
         yield _type(entry) | place | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
@@ -106,13 +106,15 @@ def _row_types(view: CatalogView) -> Rows:
         yield rows | place | {"oid": array, "typname": array_name(desc.name), "typelem": oid}
 
 
-def _own_types() -> Rows:
+def _own_types(view: CatalogView) -> Rows:
     """Yield the types of the catalogue itself.  They have no arrays."""
     for domain in INFORMATION_DOMAINS.values():
         own: Fields = {"oid": domain.oid, "typname": domain.name, "typnamespace": SCHEMA_OIDS[INFORMATION_SCHEMA], "typarray": 0}
         yield _type(entry_of(domain.base)) | base_fields(domain.base) | own
     row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C", "typarray": 0}
     for oid, table in ROW_TYPES.items():
+        if view.relation(table.table_id) is None:
+            continue
         yield row | {"oid": oid, "typname": table.name, "typnamespace": SCHEMA_OIDS[OWN_TYPE_NAMES[oid][0]], "typrelid": table.table_id}
 
 

@@ -90,7 +90,7 @@ class LockPlan:
         found = names.relation(name)
         schema = name[-2] if len(name) > 1 else "pg_catalog" if name[0].startswith("pg_") else ""
         if found is None and schema in VIRTUAL_SCHEMAS:
-            virtual_table(schema, name[-1])
+            virtual_table(schema, name[-1], execution.session.settings.postgres)
             raise FeatureNotSupportedError(f'LOCK TABLE is not supported for the virtual table "{name[-1]}"')
         found = found or names.table(name)
         if isinstance(found, SequenceDescriptor) or found.is_materialized:

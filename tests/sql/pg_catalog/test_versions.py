@@ -1,0 +1,44 @@
+"""Sessions as PostgreSQL 15 and 18 share a database, and each sees the catalogue of its version."""
+
+import pytest
+
+from dsdb.sql.errors import UndefinedColumnError, UndefinedTableError
+from tests.sql.pg_catalog.test_catalogue_reads import Client, run
+
+
+async def newer_client(older: Client) -> Client:
+    newer = Client(older.database)
+    await newer.rows("SET postgres_version = 18")
+    return newer
+
+
+def test_each_session_has_the_columns_and_values_of_its_version() -> None:
+    async def scenario(older: Client) -> None:
+        newer = await newer_client(older)
+        await older.rows("CREATE TABLE t (a int CHECK (a > 0))")
+        target = "SELECT attstattarget FROM pg_attribute WHERE attrelid = 't'::regclass"
+        listed = "SELECT count(*) FROM pg_class WHERE relname LIKE '%stat_io'"
+        assert [await each.rows(target) for each in (older, newer, older)] == [[(-1,)], [(None,)], [(-1,)]]
+        assert [await each.rows(listed) for each in (older, newer, older)] == [[(0,)], [(1,)], [(0,)]]
+        assert await newer.rows("SELECT conenforced, conperiod FROM pg_constraint WHERE conrelid = 't'::regclass") == [(True, False)]
+        with pytest.raises(UndefinedColumnError):
+            await newer.rows("SELECT daticulocale FROM pg_database")
+        with pytest.raises(UndefinedTableError):
+            await older.rows("SELECT * FROM pg_stat_checkpointer")
+
+    run(scenario)
+
+
+def test_stored_queries_of_one_version_work_in_the_other() -> None:
+    async def scenario(older: Client) -> None:
+        newer = await newer_client(older)
+        await older.rows("CREATE VIEW a AS SELECT * FROM pg_database")
+        await newer.rows("CREATE VIEW b AS SELECT d.*, num_done FROM pg_catalog.pg_database d, pg_stat_checkpointer")
+        await newer.rows("CREATE FUNCTION f() RETURNS bool RETURN (SELECT bool_or(dathasloginevt) FROM pg_database)")
+        await newer.rows("CREATE MATERIALIZED VIEW m AS SELECT attndims FROM pg_attribute WHERE attrelid = 1262 AND attname = 'datacl'")
+        for each in (older, newer):
+            await each.rows("REFRESH MATERIALIZED VIEW m")
+            assert await each.rows("SELECT DISTINCT daticulocale, num_done, f(), attndims FROM a, b, m") == [(None, 0, False, 1)]
+            assert await each.rows("SELECT pg_get_viewdef('a') ~ 'daticulocale' AND pg_get_viewdef('b') ~ 'datlocale'") == [(True,)]
+
+    run(scenario)
