@@ -6,7 +6,7 @@ x-image: &image
 
 x-node: &node
   <<: *image
-  command: [start, --insecure, --wait-for-init, --join, "db1:7432,db2:7432,db3:7432"]
+  command: [start, --postgres, "18", --insecure, --wait-for-init, --join, "db1:7432,db2:7432,db3:7432"]
   restart: unless-stopped
   stop_grace_period: 30s
   healthcheck:

@@ -59,7 +59,7 @@ spec:
         - name: dsdb
           image: dsdb
           imagePullPolicy: IfNotPresent
-          args: [start, --wait-for-init, --join, "dsdb-0.dsdb:7432,dsdb-1.dsdb:7432,dsdb-2.dsdb:7432"]
+          args: [start, --postgres, "18", --wait-for-init, --join, "dsdb-0.dsdb:7432,dsdb-1.dsdb:7432,dsdb-2.dsdb:7432"]
           env:
             - name: POD_NAME
               valueFrom:

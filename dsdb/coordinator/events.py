@@ -58,6 +58,8 @@ class EventSink(Protocol):
         """Record a change of the cluster, or one that failed."""
 
 
+WARNING = "warning"
+"""The kind of the events that the console shows on its first page."""
 _ENCODE = msgspec.msgpack.Encoder().encode
 _DECODE = msgspec.msgpack.Decoder(Event).decode
 _PREFIX = system_key("event")
@@ -74,7 +76,7 @@ class EventLog:
 
     def record(self, kind: str, range_id: RangeId, what: str, *, is_done: bool = True, at_ms: int | None = None) -> None:
         """Record a change of the cluster, or one that failed.  at_ms: by the wall clock, if it was earlier."""
-        (log.info if is_done else log.warning)("%s%s", what, "" if is_done else " (failed)")
+        (log.info if is_done and kind != WARNING else log.warning)("%s%s", what, "" if is_done else " (failed)")
         self._waiting.append(Event(at_ms or self._clock.wall_ms(), kind, range_id, what, is_done))
         self._wakeup.set()
 

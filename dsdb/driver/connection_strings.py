@@ -7,7 +7,7 @@ from dsdb.large_imports import deferrable_pattern
 
 _KEYS = (
     r"host\w*|port|dbname|database|user(?:name| id)?|uid|password|pwd|passfile|server|service|data source|driver|dsn|options|ssl\w+"
-    r"|certs_dir|\w+_timeout|application_name|autocommit|load_balance\w*|isolation_mode|target_session_attrs|client_encoding"
+    r"|certs_dir|\w+_timeout|application_name|autocommit|load_balance\w*|postgres_version|isolation_mode|target_session_attrs|client_encoding"
 )
 _LIKE_PAIRS = deferrable_pattern(rf"(?![./~])(?:(?:.*[\s;,:?&])?(?:{_KEYS})\s*=|\w+=[^\s/;]*[\s;]+\w+=)", re.IGNORECASE | re.DOTALL)
 _PAIR = deferrable_pattern(r"\s*([a-z_]+)\s*=\s*(?:'((?:\\.|[^\\'])*)'|(?!')((?:\\.|[^\\\s])*))\s*", re.DOTALL)

@@ -42,7 +42,7 @@ def open_node(target: Target) -> tuple[EmbeddedNode, Target]:
     embedded = import_without_collections("dsdb.node.embedded")
     start_error: type[Exception] = importlib.import_module("dsdb.node.node_config").StartError
     try:
-        node: EmbeddedNode = embedded.open_embedded(target.directory)
+        node: EmbeddedNode = embedded.open_embedded(target.directory, target.options.get("postgres_version"))
     except start_error as error:
         hint = _CHECK_DIRECTORY if target.directory is not None else _CHECK_MACHINE
         raise OperationalError(f"the embedded node did not start: {error}", sqlstate="08001", hint=hint) from error

@@ -58,7 +58,7 @@ _MISTYPED_URL = deferrable_pattern(
 """Mistyped URLs, which must not create a directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, mysql://h1."""
 _SETTINGS = (
     *("application_name", "statement_timeout", "lock_timeout", "transaction_timeout", "idle_in_transaction_session_timeout"),
-    *("isolation_mode", "default_transaction_isolation", "dialect", "client_encoding"),
+    *("postgres_version", "isolation_mode", "default_transaction_isolation", "dialect", "client_encoding"),
 )
 _OF_CLUSTERS = (
     *("host", "port", "load_balance", "load_balance_hosts", "weights", "discover_nodes", "target_session_attrs"),

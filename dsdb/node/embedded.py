@@ -30,6 +30,7 @@ from dsdb.env.watchdog import Watchdog
 from dsdb.large_imports import import_deferred_soon
 from dsdb.node.node import Node
 from dsdb.node.node_config import CACHE_BYTES, NodeConfig, PythonConfig, StartError, default_cache_bytes, default_query_bytes
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
 from dsdb.store.store_config import ROWS_CACHE_BYTES
 
 START_S = 120.0
@@ -61,10 +62,11 @@ if hasattr(os, "register_at_fork"):
 class EmbeddedNode:
     """A running node with a count of its users.  Close it once for each time it was opened."""
 
-    def __init__(self, directory: Path | None) -> None:
+    def __init__(self, directory: Path | None, postgres_version: str | None = None) -> None:
         self.address: tuple[str, int] = ("127.0.0.1", 0)
         self.owner_token = secrets.token_hex()
         self._directory = directory
+        self._postgres_version = postgres_version
         self._users = 1
         self._is_stopping = False
         self._started = threading.Event()
@@ -138,6 +140,7 @@ class EmbeddedNode:
         config = NodeConfig(
             store=self._directory,
             listen=Address("127.0.0.1", 0),
+            postgres_version=self._postgres_version,
             cores=usable_cores(),
             cache_bytes=cache_bytes,
             rows_cache_bytes=min(cache_bytes, ROWS_CACHE_BYTES),
@@ -160,10 +163,15 @@ class EmbeddedNode:
             nursery.cancel_scope.cancel()
 
 
-def open_embedded(path: str | None) -> EmbeddedNode:
-    """Start the node of a directory, or share the running one.  None starts a new node in memory.  Raises StartError with a sentence."""
+def open_embedded(path: str | None, postgres_version: str | None = None) -> EmbeddedNode:
+    """Start the node of a directory, or share the running one.  None starts a new node in memory.  Raises StartError with a sentence.
+
+    postgres_version: of a new store.
+    """
+    if postgres_version not in (None, *POSTGRES_VERSIONS):
+        raise StartError(f"postgres_version is {postgres_version!r}, expected {' or '.join(POSTGRES_VERSIONS)}.")
     if path is None:
-        node = EmbeddedNode(None)
+        node = EmbeddedNode(None, postgres_version)
         atexit.register(node.stop)
         return node
     directory = Path(path).resolve()
@@ -171,7 +179,7 @@ def open_embedded(path: str | None) -> EmbeddedNode:
         known = _open.get(directory)
         if known is not None and known.share_or_wait():
             return known
-        node = _open[directory] = EmbeddedNode(directory)
+        node = _open[directory] = EmbeddedNode(directory, postgres_version)
     atexit.register(node.stop)
     return node
 

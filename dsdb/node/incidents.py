@@ -1,4 +1,4 @@
-"""Writes a node's fail-overs, lost leases, stalls, crashes and lack of disk space to the event log.
+"""Writes a node's fail-overs, lost leases, stalls, crashes, lack of disk space and warnings about its settings to the event log.
 
     incidents of one kind   x x x x         x   x       x                     x
     events                       ▲ GATHER_S      ▲ PAUSE_MIN_S, then twice as long, …   after a quiet pause: GATHER_S again
@@ -9,13 +9,14 @@ Invariants:
 - Incidents that wait take a fixed amount of memory.
 """
 
+import math
 from collections.abc import Callable
 from typing import NoReturn
 
 import msgspec
 import trio
 
-from dsdb.coordinator.events import EventLog
+from dsdb.coordinator.events import WARNING, EventLog
 from dsdb.env import Clock
 from dsdb.kv.ids import NodeId, RangeId
 from dsdb.sql.text.plurals import counted
@@ -24,6 +25,8 @@ GATHER_S = 1.0
 """Time for which an event waits for further incidents, because the ranges of a node fail together."""
 PAUSE_MIN_S, PAUSE_MAX_S = 5.0, 300.0
 """Bounds of the time between two events of a kind.  It doubles while incidents go on."""
+STRICT_PAUSE_S = 3600.0
+"""Least time between two warnings about strict mode."""
 NAMED_MAX = 8
 """Ranges and nodes that an event names."""
 
@@ -60,6 +63,11 @@ class Incidents:
         self._failovers = _Kind("failover", _failovers_text)
         self._lost_leases = _Kind("lease lost", _lost_leases_text)
         self._stalls = _Kind("stall", _stalls_text)
+        self._strict_conflicts = 0
+        """Since the last warning about them."""
+        self._strict_warned_at = -math.inf
+        self.on_unused_option: Callable[[str], None] = lambda _: None
+        """Gets the warning about an option of the node, for the terminal."""
 
     def note_failover(self, range_id: RangeId, former: NodeId | None) -> None:
         """Note that this node has taken over a range from a leader that had not handed it over."""
@@ -86,6 +94,29 @@ class Incidents:
         """Note that this node's disk has only its reserve left, or has room again."""
         what = "has no room for new rows: its disk has only its reserve left" if is_reached else "has room for new rows again"
         self._events.record("disk", RangeId(0), f"node {self._node_id} {what}")
+
+    def note_strict_conflict(self, database: str) -> None:
+        """Note that a client of PostgreSQL's protocol has got 40001 in strict mode.  Many such applications ignore the error."""
+        self._strict_conflicts += 1
+        if self._clock.now() < self._strict_warned_at + STRICT_PAUSE_S:
+            return
+        what = (
+            f"node {self._node_id} has failed {counted(self._strict_conflicts, 'transaction')} of PostgreSQL clients with 40001 in strict "
+            f'mode, most recently in database "{database}". An application that does not repeat them loses their writes: '
+            "set postgres_version = 18 or isolation_mode = 'postgres' for it"
+        )
+        self._strict_conflicts, self._strict_warned_at = 0, self._clock.now()
+        self._events.record(WARNING, RangeId(0), what)
+
+    def note_postgres_version(self, wanted: str | None, found: str) -> None:
+        """Warn if the cluster has another version than --postgres names.  A refusal would keep all nodes down after a switch."""
+        if wanted not in (None, found):
+            what = (
+                f"node {self._node_id} was started with --postgres {wanted}, but its cluster behaves as PostgreSQL {found}. "
+                f"Only a new cluster takes the option: change it, or run SET CLUSTER SETTING postgres_version = {wanted}"
+            )
+            self._events.record(WARNING, RangeId(0), what)
+            self.on_unused_option(what)
 
     def _add(self, kind: _Kind, range_id: RangeId | None, ago_s: float = 0.0) -> _Batch:
         batch = kind.batch = kind.batch or _Batch(self._clock.wall_ms() - int(ago_s * 1000))

@@ -101,6 +101,8 @@ class Node:
         self._has_started = False
         self.on_waiting: Callable[[], None] = lambda: None
         """Called when the node begins to wait for `dsdb init`."""
+        self.on_unused_option: Callable[[str], None] = lambda _: None
+        """Called with a warning, which is also logged."""
         self.has_founded = False
         """Whether this run has founded a cluster."""
         self.replaces: NodeId | None = None
@@ -219,6 +221,7 @@ class Node:
         ports = self._clock, self._network, self._disk, self._worker, self._random, self._processor
         parts = NodeParts(self._config, opened, self.address, *ports, self._credentials)
         parts.store.folding.worker = self._folder
+        parts.incidents.on_unused_option = self.on_unused_option
         serve_methods(parts)
         if self._config.store is not None:
             parts.directory.on_change = partial(write_cluster_file, self._config.store, parts.identity, parts.directory)

@@ -498,6 +498,9 @@ class NodeParts:
         full_disks = partial(describe_full_disks, self.store, self.directory, self.peers)
         quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum, self.cut_off.reason, full_disks)
         self.sessions.check_quorum = quorum.check
+        self.sessions.running.on_strict_conflict = self.incidents.note_strict_conflict
+        if not self._config.owner_token:  # the connections to an embedded node ask for their version themselves
+            self.cluster_settings.on_postgres_version = partial(self.incidents.note_postgres_version, self._config.postgres_version)
         self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
         self.sessions.publisher = services

@@ -110,6 +110,8 @@ class RunningStatements:
         """A sweep has found a long statement.  Its reader resets it."""
         self.on_sweep: Callable[[bool], None] = lambda _: None
         """Learns whether at least half of the active clients are behind."""
+        self.on_strict_conflict: Callable[[str], None] = lambda _: None
+        """Learns the database in which a client of PostgreSQL's protocol gets 40001 in strict mode."""
         self.sweep_asleep: trio.Event | None = None
         """Wakes the sweep; None while that is awake."""
         self.slow_statements = SlowStatements()
@@ -563,6 +565,8 @@ class Session:
             shown = self._error_for_client(error)
             self._failure = shown.sqlstate if self.running_id else None
             self._running_statements.outcomes.record_error(shown)
+            if shown.sqlstate == "40001" and self.state.is_postgres_client and not self.state.settings.is_postgres_mode:
+                self._running_statements.on_strict_conflict(self.state.database)
             return shown
         finally:
             clear_frames(error)

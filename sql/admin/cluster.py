@@ -93,7 +93,7 @@ class ClusterCommandPlan:
                 if setting.name == "version":
                     await _raise_version(setting, text, execution)
                 else:
-                    await _translate_refusal(steering.change_setting(setting.name, None if text is None else setting.read(text)))
+                    await _translate_refusal(steering.change_setting(setting.name, await _usable_value(setting, text, execution)))
                 return Result("SET CLUSTER SETTING" if text is not None else "RESET CLUSTER SETTING", row_count=None)
             case ShowClusterStatement(name=None):
                 rows = await cluster_setting_rows(execution)
@@ -150,6 +150,15 @@ def _placed_object(statement: ConfigureStatement, binder: StatementBinder) -> Pl
     if not access.owns(database.owner_of_public if schema is None else schema.owner_id):
         raise InsufficientPrivilegeError(f"must be owner of schema {name}")
     return placed_schema(database.database_id, schema)
+
+
+async def _usable_value(setting: ClusterSetting, text: str | None, execution: Execution) -> float | None:
+    """Parse a value, and keep out the nodes that would ignore it.  Raises InvalidParameterError, FeatureNotSupportedError."""
+    value = None if text is None else setting.read(text)
+    if value not in (None, setting.default) and execution.catalog.format < setting.since:
+        execution.release_catalog()
+        await execution.services.catalogs.raise_format(f"{setting.name} is", setting.since, committed=execution.session.note_commit)
+    return value
 
 
 async def _raise_version(setting: ClusterSetting, text: str | None, execution: Execution) -> None:

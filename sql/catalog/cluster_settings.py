@@ -11,6 +11,7 @@ Not here: applying settings (`dsdb.node.cluster`), and session settings (`sessio
 
 import difflib
 import re
+from collections.abc import Iterable
 from enum import Enum
 
 import msgspec
@@ -62,7 +63,7 @@ _HINTS = {
 class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
     """A setting.  default, least, most: in seconds, bytes or units; is_off_at_zero: 0 is allowed, too, and switches it off.
 
-    words: the values of a WORD.
+    words: the values of a WORD.  since: the version of the cluster that another value than the default needs.
     """
 
     name: str
@@ -73,6 +74,7 @@ class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
     description: str
     is_off_at_zero: bool = False
     words: tuple[str, ...] = ()
+    since: int = 1
 
     def read(self, text: str) -> float:
         """Parse a value and check its bounds.  Raises InvalidParameterError."""
@@ -217,6 +219,7 @@ CLUSTER_SETTINGS = {
             least=0,
             most=len(POSTGRES_VERSIONS) - 1,
             words=tuple(POSTGRES_VERSIONS),
+            since=6,
             description="Default of the session setting of this name, for sessions that begin later. dsdb start --postgres sets it.",
         ),
         ClusterSetting(
@@ -288,6 +291,11 @@ def founding_rows(postgres_version: str | None) -> list[tuple[bytes, bytes]]:
     if postgres_version is None:
         return []
     return [(SETTINGS_KEY, msgspec.msgpack.encode({"postgres_version": CLUSTER_SETTINGS["postgres_version"].read(postgres_version)}))]
+
+
+def settings_since(names: Iterable[str]) -> int:
+    """Return the version of the cluster that stored settings need, also those of sessions."""
+    return max([CLUSTER_SETTINGS[name].since for name in names if name in CLUSTER_SETTINGS], default=1)
 
 
 def decode_settings(stored: bytes | None) -> dict[str, float]:

@@ -18,6 +18,7 @@ from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import subscriptions
 from dsdb.sql.catalog.locales import locale_notices, with_locale
 from dsdb.sql.catalog.options.tablespaces import tablespace_id_for
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15, POSTGRES_VERSIONS
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.ddl.core.checks import checked, new_owner_id
 from dsdb.sql.ddl.core.objects import DescribedObject, Place
@@ -211,7 +212,9 @@ class DatabaseRemovalPlan(DdlPlan):
 
 async def _check_idle(database: DatabaseDescriptor, execution: Execution) -> None:
     """Raise ObjectInUseError, or add a warning, if sessions of a database are busy."""
-    refuses = execution.session.settings.is_postgres_mode or dict(database.settings).get("isolation_mode") == "postgres"
+    stored = dict(database.settings)
+    defaults = {**POSTGRES_VERSIONS.get(stored.get("postgres_version", ""), POSTGRES_15).defaults, **stored}
+    refuses = execution.session.settings.is_postgres_mode or defaults.get("isolation_mode") == "postgres"
     give_up_at, message = trio.current_time() + WAIT_S, f'database "{database.name}" is being accessed by other users'
     while True:
         sessions, _ = await execution.services.cluster.sessions()

@@ -85,6 +85,9 @@ def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path:
         with pytest.raises(dsdb.NotSupportedError, match="while nodes run an older version of dsdb") as refused:
             run(new, f"SET CLUSTER SETTING version = {formats.CLUSTER}")
         assert "on node 1" in str(refused.value.detail)
+        for verb in ("SET CLUSTER SETTING", "ALTER DATABASE defaultdb SET", "ALTER ROLE root IN DATABASE defaultdb SET"):
+            with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
+                run(new, f"{verb} postgres_version = 18")
         old.terminate()
 
         old.launcher = LAUNCHER

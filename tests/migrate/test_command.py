@@ -179,7 +179,9 @@ def test_a_trigger_that_would_fire_on_both_servers_is_refused(move: Move) -> Non
 def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
     source, target = move.source, move.target
     run(source, f"{SHOP}; {NOTES}; ALTER DATABASE {move.name} SET app.colour = 'red'")
-    assert "Checksums are equal: 9 rows in 6 tables." in move.migrate()
+    assert "Checksums are equal: 9 rows in 6 tables." in move.migrate("--postgres=18")
+    assert run(target, "SHOW server_version") == [("18.0",)]
+    assert "has begun without --postgres 15" in move.migrate("--postgres=15", code=1)
     role = "SELECT rolpassword, rolconnlimit, pg_has_role(oid, 'staff', 'MEMBER') FROM pg_authid WHERE rolname = 'Ann'"
     settings = "SELECT current_setting('app.colour'), current_setting('TimeZone'), current_setting('search_path')"
     assert run(target, role) == run(source, role)

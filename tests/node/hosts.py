@@ -63,6 +63,7 @@ class Host:
     disk: PromptDisk = field(default_factory=PromptDisk)
     task: trio.lowlevel.Task | None = None
     """The root of the node's tasks."""
+    postgres_version: str | None = None
 
     async def throttle(self, stopped_s: float, running_s: float) -> None:
         """Stop and continue the node's process by turns, until cancelled."""
@@ -107,7 +108,15 @@ class Hosts:
 
     async def _live(self, host: Host, join: tuple[Address, ...], *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         host.node = Node(
-            NodeConfig(store=None, listen=host.address, http=None, join=join, dead_after_s=DEAD_AFTER_S, locality=host.locality),
+            NodeConfig(
+                store=None,
+                listen=host.address,
+                http=None,
+                join=join,
+                dead_after_s=DEAD_AFTER_S,
+                locality=host.locality,
+                postgres_version=host.postgres_version,
+            ),
             clock=SimClock(),
             processor=host.processor,
             network=self.network.host(host.name),

@@ -25,7 +25,7 @@ from dsdb.backup.restoring import MARK, Contents, Restore, is_empty
 from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY
+from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY, settings_since
 from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 from dsdb.sql.catalog.options.tablespaces import users_tablespaces
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID
@@ -134,6 +134,7 @@ class ClusterRestore:
                 raise SerializationError(f'could not serialize access: tablespace "{space.name}" was created during the restore')
             editor.put(space)
         editor.rows[SETTINGS_KEY] = msgspec.msgpack.encode(settings)
+        editor.least_format = max(editor.least_format, settings_since(settings))
         editor.rows.update(jobs)
         notices = [warning(f"these roles existed, and are now as in the backup: {', '.join(sorted(replaced))}")] if replaced else []
         draft, user = editor.catalog.changed(editor.changes), self._execution.session.user

@@ -22,6 +22,7 @@ from dsdb.cli.migrate.schema import shown
 from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
 from dsdb.cli.migrate.values import Sample, find_violations, scan_extremes
 from dsdb.postgres_client.connections import conninfo_of
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
 from dsdb.sql.resources.limits import ROW_BYTES_MAX
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.plurals import counted
@@ -69,10 +70,18 @@ def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
     ]
     user = migration.cluster.parameters["user"]
     if migration.cluster.value(f"SELECT rolsuper FROM pg_roles WHERE rolname = {quoted_text(user)}"):
-        findings += [*_of_target(migration, schema, relations), *of_way_back(migration)]
+        findings += [*_of_target(migration, schema, relations), *_of_version(migration), *of_way_back(migration)]
     else:
         findings.append(Finding(f"{user} is not a superuser of dsdb, so the schema was not tried", "Connect to TARGET as root."))
     return sorted(findings, key=lambda finding: not finding.is_blocking)
+
+
+def _of_version(migration: Migration) -> Iterator[Finding]:
+    """Offer the newest version if applications would see an older one than at the source."""
+    seen, newest = migration.version_of_target(), max(POSTGRES_VERSIONS)
+    if migration.postgres_version is None and int(seen) < min(migration.source.version, int(newest)):
+        problem = f"the source is PostgreSQL {migration.source.version}, and applications will see version {seen} in dsdb"
+        yield Finding(problem, f"Begin with --postgres {newest}, or set postgres_version for the database later.", is_blocking=False)
 
 
 def _moved_relations(migration: Migration) -> list[Relation]:
@@ -335,7 +344,8 @@ def _of_target(migration: Migration, schema: Sequence[str], relations: Sequence[
         if not migration.has_target_database():
             yield from _of_locale(trial, definitions.locale_options(database))
         yield from _of_values(trial, samples)
-        statements = [*roles, *tablespaces, *definitions.database_statements(source, trial.parameters["dbname"]), *schema]
+        of_database = definitions.database_statements(source, trial.parameters["dbname"], migration.postgres_version)
+        statements = [*roles, *tablespaces, *of_database, *schema]
         yield from _of_statements(trial, [one for one in statements if not migration.is_skipped(one)])
 
 

@@ -18,6 +18,7 @@ from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.servers import MigrationError, Server, ServerError, libpq_form
 from dsdb.cli.operator_session import EXIT_INTERRUPTED, EXIT_NO_ANSWER, EXIT_REFUSED
 from dsdb.errors import InterfaceError
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
 from dsdb.sql.errors import SqlError
 
 PAUSE_LIMIT_S = 5.0
@@ -56,6 +57,12 @@ def _patterns(_: click.Context, __: click.Parameter, patterns: tuple[str, ...]) 
     metavar="SECONDS",
     help="A switch that would stop writes for longer is undone.",
 )
+@click.option(
+    "--postgres",
+    "postgres_version",
+    type=click.Choice(list(POSTGRES_VERSIONS)),
+    help="The version of PostgreSQL that the new database behaves as.  [default: that of the cluster]",
+)
 @click.option("--skip", multiple=True, callback=_patterns, metavar="REGEX", help="Leave out the statements of the schema that match.")
 @click.option("--accept-schema", is_flag=True, help="Go on although the two schemas differ.")
 @click.option("--source-from-target", metavar="URL", help="How dsdb's nodes reach PostgreSQL.  [default: SOURCE]")
@@ -68,6 +75,7 @@ def migrate_command(
     force: bool,
     way_back: bool,
     pause_limit: float,
+    postgres_version: str | None,
     skip: tuple[str, ...],
     accept_schema: bool,
     source_from_target: str | None,
@@ -95,7 +103,7 @@ def migrate_command(
     with _reported_errors(), contextlib.ExitStack() as exits:
         postgres = exits.enter_context(contextlib.closing(Server(libpq_form(source), is_dsdb=False, seen_by_peer=source_from_target)))
         dsdb = Server(libpq_form(target), is_dsdb=True, seen_by_peer=target_from_source and libpq_form(target_from_source))
-        migration = exits.enter_context(contextlib.closing(Migration(postgres, dsdb, skip)))
+        migration = exits.enter_context(contextlib.closing(Migration(postgres, dsdb, skip, postgres_version)))
         wishes = Wishes(has_way_back=way_back, pause_limit_s=pause_limit, accepts_schema=accept_schema)
         if flags["check"]:
             actions.check_only(migration, wishes)

@@ -138,10 +138,12 @@ def locale_options(database: dict[str, Any]) -> dict[str, str]:
     return options | ({"LOCALE_PROVIDER": "icu", "ICU_LOCALE": locale} if provider == "i" else {})
 
 
-def database_statements(source: Server, database: str) -> Iterator[str]:
+def database_statements(source: Server, database: str, postgres_version: str | None) -> Iterator[str]:
     """Yield the statements that give a database the source's settings, rights and comment, and the isolation of PostgreSQL."""
     name = quoted_name(database)
     yield f"ALTER DATABASE {name} SET isolation_mode = 'postgres'"
+    if postgres_version is not None:
+        yield f"ALTER DATABASE {name} SET postgres_version = {postgres_version}"
     for setting in _server_settings(source):
         yield f"ALTER DATABASE {name} {set_clause(setting)}"
     for role, setting in source.rows(f"""

@@ -27,7 +27,7 @@ def load(migration: Migration, schema: Sequence[str]) -> None:
     _create_database(migration)
     is_read_only = database_settings(source, source.parameters["dbname"]).get(definitions.READ_ONLY, "off").lower() in ("on", "true")
     statements = [
-        *definitions.database_statements(source, migration.database),
+        *definitions.database_statements(source, migration.database, migration.postgres_version),
         *schema,
         f"ALTER DATABASE {quoted_name(migration.database)} SET {definitions.READ_ONLY} = on",
     ]

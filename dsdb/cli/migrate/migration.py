@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from dsdb.cli.migrate.relations import Relation, relations_of
-from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
+from dsdb.cli.migrate.servers import DSDB_VERSION, OWN_NAME, MigrationError, Server, ServerError
 from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, STATE_SETTING, MigrationState
 from dsdb.sql.text.names import quoted_name, quoted_text
 
@@ -60,9 +60,11 @@ def database_settings(server: Server, database: str) -> dict[str, str]:
 class Migration:
     """The move of one database."""
 
-    def __init__(self, source: Server, target: Server, skipped: Sequence[str] = ()) -> None:
+    def __init__(self, source: Server, target: Server, skipped: Sequence[str] = (), postgres_version: str | None = None) -> None:
         """Connect to the source.  The target database gets the source's name unless it has one.  Raises MigrationError."""
         self.source, self.target = source, target
+        self.postgres_version = postgres_version
+        """The version that the target database is to behave as; None: that of its cluster."""
         if "dsdb" in source.value("SELECT version()"):
             raise MigrationError("SOURCE is a database of dsdb", hint="Name PostgreSQL first, also for --switch-back.")
         self.database = target.parameters.setdefault("dbname", source.parameters["dbname"])
@@ -95,7 +97,15 @@ class Migration:
         if state.name != self.state.name:
             hint = "Name the same SOURCE as before, or another TARGET."
             raise MigrationError(f"{self.target} belongs to the migration of another database", hint=hint)
+        if self.postgres_version is not None and self.postgres_version != self.version_of_target():
+            hint = f"Run at dsdb: ALTER DATABASE {quoted_name(self.database)} SET postgres_version = {self.postgres_version}"
+            raise MigrationError(f"the migration has begun without --postgres {self.postgres_version}", hint=hint)
         self.state = msgspec.structs.replace(state, skipped=tuple(dict.fromkeys((*state.skipped, *self.state.skipped))))
+
+    def version_of_target(self) -> str:
+        """Return the version of PostgreSQL that applications see in the target database."""
+        of_cluster = {row[0]: row[1] for row in self.cluster.rows("SHOW CLUSTER SETTINGS")}
+        return str((of_cluster | database_settings(self.cluster, self.database)).get("postgres_version", DSDB_VERSION))
 
     def save(self, **changes: Any) -> None:
         """Change fields of the state, and store it."""

@@ -22,7 +22,7 @@ _RIGHTS = {
 """By their letters in an `aclitem`.  dsdb has no MAINTAIN."""
 _NAME = r'(?:"[^"]*")+|[^"=/]*'
 _ITEM = re.compile(rf"({_NAME})=([\w*]*)/({_NAME})")
-_OWN_SETTINGS = re.compile(rf"(isolation_mode=|{OWN_NAME}\.)")
+_OWN_SETTINGS = re.compile(rf"(isolation_mode=|postgres_version=|{OWN_NAME}\.)")
 _THIS_DATABASE = "(SELECT oid FROM pg_database WHERE datname = current_database())"
 
 

@@ -30,8 +30,9 @@ OWN_NAME = "dsdb_migrate"
 OWN_SCHEMAS = f"{OWN_NAME}(_[0-9a-f]{{12}})?"
 """Matches the schemas of the freeze and of a publication's event triggers."""
 DSDB_VERSION = 15
-"""The version of PostgreSQL that dsdb reports."""
+"""The version of PostgreSQL that a migration's own sessions see in dsdb, so that the pg_dump of an older source can read it."""
 _SESSION_SETUP = "SET default_transaction_read_only = off; SET search_path = ''; SET row_security = off; SET synchronous_commit = local"
+_HAS_VERSIONS = "SELECT 1 FROM pg_catalog.pg_settings WHERE name = 'postgres_version'"
 _SESSION_OPTIONS = "-c default_transaction_isolation=read\\ committed"
 
 
@@ -107,6 +108,10 @@ class Server:
         if self._connection is None or self._connection.closed:
             with self.errors():
                 self._connection = self._connect()
+                if self.is_dsdb and self.version > DSDB_VERSION and self._connection.execute(_HAS_VERSIONS).fetchall():
+                    self._connection.close()
+                    self.parameters["options"] = f"{self.parameters.get('options', '')} -c postgres_version={DSDB_VERSION}".strip()
+                    self._connection = self._connect()
                 self._connection.execute(_SESSION_SETUP)
             info = self._connection.info
             found = {"host": info.host, "port": str(info.port), "user": info.user, "dbname": info.dbname, "password": info.password}

@@ -42,6 +42,7 @@ SESSION_TIMEOUTS = ("idle_in_transaction_session_timeout", "statement_timeout")
 SESSION_WORDS = ("isolation_mode", "postgres_version")
 """The same for settings whose values are words."""
 
+_POSTGRES = CLUSTER_SETTINGS["postgres_version"]
 _ENCODE = msgspec.msgpack.Encoder().encode
 
 
@@ -76,6 +77,8 @@ class ClusterSettings:
         """Counts reads when they begin, and changes when they have committed."""
         self._newest = 0
         """The number of the read or change whose values hold."""
+        self.on_postgres_version: Callable[[str], None] = lambda _: None
+        """Learns the cluster's version of PostgreSQL at the first read, and after each change."""
 
     @property
     def are_read(self) -> bool:
@@ -136,6 +139,8 @@ class ClusterSettings:
     def _use(self, values: dict[str, float], number: int) -> None:
         if number < self._newest:
             return
+        if not self._newest or values.get(_POSTGRES.name) != self._applied.get(_POSTGRES.name):
+            self.on_postgres_version(_POSTGRES.spelled(values.get(_POSTGRES.name, _POSTGRES.default)))
         self._newest = number
         if values != self._applied:
             self._apply(values)

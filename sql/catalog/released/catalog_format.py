@@ -21,9 +21,12 @@ from typing import Any
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.catalog.cluster_settings import settings_since
 from dsdb.sql.catalog.code.extensions import EXTENSIONS, ExtensionDescriptor
-from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
@@ -86,7 +89,7 @@ def _fits(value: object) -> bool:
 
 
 def _since(value: msgspec.Struct) -> int:
-    """Return the first version that knows the type, extension or access method that a struct names, or computes an index's entries."""
+    """Return the first version that knows a struct's type, extension, access method or settings, or computes an index's entries."""
     match value:
         case SqlType():
             return value.name.since
@@ -94,6 +97,10 @@ def _since(value: msgspec.Struct) -> int:
             return EXTENSIONS[value.name].since
         case IndexDescriptor():
             return max(ACCESS_METHODS[value.method].since if value.method else 1, value.filled_in_format)
+        case DatabaseDescriptor() | RoutineDescriptor():
+            return settings_since(dict(value.settings))
+        case RoleDescriptor():
+            return settings_since([*dict(value.settings), *[name for _, name, _ in value.database_settings]])
     return 1
 
 

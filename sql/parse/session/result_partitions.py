@@ -10,6 +10,7 @@ from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 
 SHARED_SETTINGS = (
     *FORMAT_SETTINGS,
+    "postgres_version",
     *("search_path", "standard_conforming_strings", "default_text_search_config", "allow_nan", "wide_numerics", "xmin_type"),
     *("pg_trgm.similarity_threshold", "pg_trgm.word_similarity_threshold", "pg_trgm.strict_word_similarity_threshold"),
 )

@@ -125,7 +125,7 @@ def _session_for(routine: RoutineDescriptor, catalog: Catalog, caller: Session |
     session = SessionState(database=names.database, user=user)
     given = {"search_path": ", ".join(map(quoted_name, names.path))}
     if caller is not None:
-        given = {name: caller.settings[name] for name in ("search_path", *FORMAT_SETTINGS)}
+        given = {name: caller.settings[name] for name in ("search_path", "postgres_version", *FORMAT_SETTINGS)}
     session.settings = session.settings.with_values(
         given | {name: value for name, value in routine.settings if name not in FORMAT_SETTINGS}, None
     )
