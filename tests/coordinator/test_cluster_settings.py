@@ -35,6 +35,7 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "fold_percent": 100 * StoreConfig().fold_share,
         "merge_after": 0,
         "password_chars_min": PASSWORD_CHARS_MIN,
+        "postgres_version": 0,
         "rebalance_moves_max": Settings().moves_max,
         "row_pages": RowPagePolicy.AHEAD,
         "idle_in_transaction_session_timeout": 0,

@@ -11,11 +11,16 @@ from dsdb.env import Address
 from dsdb.node import incidents
 from dsdb.node.node import Node
 from tests.node.hosts import Host, Hosts, simulate
-from tests.node.test_statement_times import connect, values
+from tests.node.test_statement_times import connect
+from tests.session.postgres_client import Client, query
 
 SEEN = "SELECT concat_ws(' ', current_setting('server_version_num'), current_setting('transaction_isolation'))"
 AS_15, AS_18 = "150000 serializable", "180000 read committed"
 WARNINGS = "SELECT what FROM system.events WHERE kind = 'warning' ORDER BY event_id"
+
+
+async def values(client: Client, *texts: str) -> list[str]:
+    return [answer.removeprefix("D ") for text in texts for answer in await client.ask(query(text)) if answer[0] in "DE"]
 
 
 async def in_new_session(hosts: Hosts, host: Host, *texts: str) -> list[str]:
@@ -80,7 +85,7 @@ def test_an_embedded_store_and_its_backup_keep_their_version(tmp_path: Path) -> 
     dsdb.connect(tmp_path / "store", postgres_version=18).close()
     with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
         assert connection.execute(SEEN).fetchall() == [(AS_18,)]
-        connection.execute(f"BACKUP CLUSTER TO '{tmp_path}/backup'")
+        connection.execute(f"BACKUP CLUSTER INTO '{tmp_path}/backup'")
     with dsdb.connect(autocommit=True) as connection:
         connection.execute(f"RESTORE CLUSTER FROM '{tmp_path}/backup'")
         assert connection.execute("SHOW CLUSTER SETTING postgres_version").fetchall() == [("18",)]

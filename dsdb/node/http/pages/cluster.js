@@ -6,10 +6,19 @@ const figure = (title, value, note) => h("div", { class: "figure" }, h("span", {
 
 const about = (seconds) => seconds < 120 ? `${seconds} s` : seconds < 7200 ? `${number(seconds / 60)} min` : `${number(seconds / 3600)} h`;
 
+const WARNINGS = "SELECT happened_at, what FROM system.events WHERE kind = 'warning' AND happened_at > now() - INTERVAL '1 day' ORDER BY event_id DESC LIMIT 3";
+const WARNINGS_MS = 20000; // the query reads the whole event log
+
+const rowsIfKnown = (sql) => rows(sql, { timeout_ms: 2000 }).catch((error) => {
+  if (!(error instanceof QueryError)) throw error;
+  return [];
+});
+
 export function nodesPage(place) {
   const figures = h("div", { class: "figures" });
   const nodes = h("div");
-  place.append(h("h1", {}, "Nodes"), figures, h("section", { class: "card" }, nodes));
+  const warnings = h("div");
+  place.append(h("h1", {}, "Nodes"), figures, h("section", { class: "card" }, warnings, nodes));
   const show = (found, known) => {
     for (const row of found) Object.assign(row, known.find((store) => store.node_id === row.node_id), { leases: row.leases });
     const sum = (name) => found.reduce((total, row) => total + (row[name] ?? 0), 0);
@@ -35,16 +44,20 @@ export function nodesPage(place) {
       ["Disk", (row) => row.capacity_bytes == null ? bytes(row.used_bytes) : [`${bytes(row.used_bytes)} of ${bytes(row.capacity_bytes)}`, bar(row.used_bytes / row.capacity_bytes)], true],
     ], { onchoose: (row) => { location.hash = `graphs/${row.node_id}`; } });
   };
+  let warningsDueAt = 0;
+  const showWarnings = async () => {
+    if (Date.now() < warningsDueAt) return;
+    warningsDueAt = Date.now() + WARNINGS_MS;
+    warnings.replaceChildren(...(await rowsIfKnown(WARNINGS)).map((row) => h("div", { class: "notice" }, time(row.happened_at), ": ", row.what)));
+  };
   let [found, known] = [[], []];
   return async () => {
     found = [];
     // Without a quorum of the system range, nobody knows the stores, but every node still knows the others.
     [, known] = await Promise.all([
       fill(nodes, async () => show(found = await rows("SELECT * FROM system.nodes ORDER BY node_id"), known)),
-      rows("SELECT * FROM system.stores", { timeout_ms: 2000 }).catch((error) => {
-        if (!(error instanceof QueryError)) throw error;
-        return [];
-      }),
+      rowsIfKnown("SELECT * FROM system.stores"),
+      showWarnings(),
     ]);
     if (found.length) nodes.replaceChildren(show(found, known));
   };
