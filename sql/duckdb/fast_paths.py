@@ -12,7 +12,8 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.duckdb.jsonb import JSON_FAST_PATHS, FastPath
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.memory_limits import INLINE_CHARS_MAX
-from dsdb.sql.functions.short_decimals import forms_of, long_decimal
+from dsdb.sql.functions.numbers.number_format import duckdb_to_char
+from dsdb.sql.functions.short_decimals import forms_of, long_decimal, of_fixed
 from dsdb.sql.functions.texts.patterns.options import read_options
 from dsdb.sql.functions.texts.regex import template_of
 from dsdb.sql.text.names import quoted_text
@@ -188,7 +189,8 @@ def _parsed_time(function: str, result: str, text: Operand, pattern: Operand) ->
 
 def _integer_to_char(value: Operand, pattern: Operand) -> str:
     """Print to_char of an integer as that of a DECIMAL, which computes whole columns."""
-    return f'"py plain to_char(numeric,text)"(CAST({value} AS VARCHAR), {pattern})'
+    text = of_fixed(f"CAST({value} AS VARCHAR)", value, 0)
+    return duckdb_to_char(text, pattern) or f'"py plain to_char(numeric,text)"({text}, {pattern})'
 
 
 def _formatted(template: Operand, *values: Operand) -> str | None:
@@ -335,6 +337,7 @@ FAST_PATHS: Mapping[str, FastPath] = {
 """By the keys of overloads."""
 PLAIN_FAST_PATHS: Mapping[str, FastPath] = {
     "width_bucket(numeric,numeric,numeric,int4)": _exact_bucket,
+    "to_char(numeric,text)": duckdb_to_char,
     "trim_scale(numeric)": "numeric_canonical({})".format,
     **{f"{name}(numeric,numeric)": _square for name in ("power", "pow", "^")},
 }

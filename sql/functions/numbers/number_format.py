@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable
 from decimal import ROUND_HALF_UP, Decimal
 from functools import lru_cache, partial
+from itertools import product
 
 import msgspec
 import pyarrow as pa
@@ -19,7 +20,11 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, NumericO
 from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.short_decimals import DIGITS_MAX, by_rounding, forms_of
+from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.duckdb_operands import Operand, constant_operand, literal_of
+from dsdb.sql.types.sql_type import INT
 
 _TOKEN = deferrable_pattern(
     r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<word>EEEE|FM|MI|PL|SG|SP|PR|RN|TH|[90.,BCDGLSV]|eeee|fm|mi|pl|sg|sp|pr|rn|th|[bcdglsv])|(?P<other>\\"|.)',
@@ -202,16 +207,50 @@ def _fitted(found: _Format, digits: str, is_negative: bool) -> str:
     return _written(found, digits, is_negative=is_negative)
 
 
-def _column_to_char(values: pa.Array, patterns: pa.Array) -> pa.Array | None:
-    """Format a column by one pattern (`python_udfs.ColumnFunction`)."""
-    pattern = patterns[0].as_py()
-    if not pattern or len(pattern) > _COLUMN_PATTERN_CHARS_MAX or min(pattern) < " " or not patterns[1:].equals(patterns[:-1]):
+def _with_layouts(pattern: str | None) -> _Format | None:
+    """Parse a format that only places the digits of a number; None for another."""
+    if not pattern or len(pattern) > _COLUMN_PATTERN_CHARS_MAX or min(pattern) < " ":
         return None
     try:
         found = _parsed(pattern)
     except SqlSyntaxError:
         return None
-    return None if found.signs & {"RN", "EEEE", "TH", "V"} else decimal_columns.formatted(values, found.decimals, partial(_layout, pattern))
+    return None if found.signs & {"RN", "EEEE", "TH", "V"} else found
+
+
+def _column_to_char(values: pa.Array, patterns: pa.Array) -> pa.Array | None:
+    """Format a column by one pattern (`python_udfs.ColumnFunction`)."""
+    if (found := _with_layouts(pattern := patterns[0].as_py())) is None or not patterns[1:].equals(patterns[:-1]):
+        return None
+    return decimal_columns.formatted(values, found.decimals, partial(_layout, pattern))
+
+
+def duckdb_to_char(value: str, pattern: Operand) -> str | None:
+    """Print to_char of a plain DECIMAL.  DuckDB takes short forms, with a template for each length and sign, unless FM drops zeros."""
+    if (found := _with_layouts(text := literal_of(pattern) or "")) is None or not found.whole:
+        return None
+    scale, places = found.decimals, found.whole + found.decimals
+    short = by_rounding("round")([value, constant_operand(scale, INT)])
+    if short is None or (scale and "FM" in found.signs and found.zero_end < places):
+        return None
+    groups: dict[int, int] = {}
+    """The lengths of the runs of digits, by the number of digits after each."""
+
+    def field(run: re.Match[str]) -> str:
+        groups[after := ord(run[0][-1]) - 1] = len(run[0])
+        return f"{{{list(groups).index(after)}:0{len(run[0])}d}}"
+
+    templates = []
+    for length, is_negative in product(range(1, min(places, DIGITS_MAX) + 1), (True, False)):
+        marks = "".join(map(chr, range(max(length, scale), 0, -1)))
+        layout = _layout(text, f"{marks[:-scale] or 0}.{marks[-scale:]}" if scale else marks, is_negative)
+        templates.append(quoted_text(re.sub(r"[\x01-\x1f]+", field, layout.replace("{", "{{").replace("}", "}}"))))
+    template = f"[{', '.join(templates)}][2 * strlen(CAST(n AS VARCHAR)) - CAST(minus AS INTEGER)]"
+    fields = ", ".join([f"n // {10**after} % {10**length}" for after, length in groups.items()])
+    common = f"invoke(lambda s: invoke(lambda n, minus: format({template}, {fields}), abs(s >> 4), s < 0), {short})"
+    forms = forms_of(value)
+    python = f'"py plain to_char(numeric,text)"({forms.exact}, {pattern})'
+    return f"coalesce({common}, {forms.otherwise(python)})"
 
 
 @lru_cache(1_024)

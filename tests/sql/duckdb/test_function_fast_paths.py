@@ -9,7 +9,7 @@ import pyarrow as pa
 import pytest
 
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.duckdb.fast_paths import FAST_PATHS
+from dsdb.sql.duckdb.fast_paths import FAST_PATHS, PLAIN_FAST_PATHS
 from dsdb.sql.duckdb.printer import duckdb_output
 from dsdb.sql.duckdb.runtime import python_functions
 from dsdb.sql.errors import SqlError
@@ -72,6 +72,7 @@ def run():
     def values_of(sql, type_, values, result):
         connection.register("given", pa.table({"v": datums_to_arrow(layout_column(0, type_), values)}))
         functions.prepare(sql)
+        functions.define_macros(connection, sql)
         column = connection.sql(f"SELECT {sql} FROM given").to_arrow_table().column(0)
         return array_to_datums(layout_column(0, result), python_functions.plain_array(column, result))
 
@@ -125,18 +126,23 @@ def test_initcap_of_a_column_is_that_of_its_values():
     assert overload.on_columns(pa.array(["éa"])) is None
 
 
-def test_to_char_of_a_column_is_that_of_its_values():
+def test_to_char_of_a_column_is_that_of_its_values(run):
+    text, printed = type_of_code("text"), 0
     chance, overload, taken = random.Random(1), OVERLOADS["to_char(numeric,text)"], 0
     for _ in range(120):
         whole, fraction = ("".join(chance.choices("9990,", k=chance.randrange(most))) for most in (8, 5))
         pattern = chance.choice(["", "FM", "FM", "S", "€", "FMSG"]) + whole + chance.choice(["", ".", ".", "D", "V"]) + fraction
-        pattern += chance.choice(["", "", "MI", "PR", " %", "th"])
+        pattern += chance.choice(["", "", "MI", "PR", " {%'", "th"])
         digits = [chance.choice("+-") + "".join(chance.choices("0001459", k=chance.randint(1, 7))) for _ in range(40)]
         values = [Decimal(int(each)).scaleb(-chance.randrange(6)) for each in digits]
         if (found := overload.on_columns(pa.array([None, *[f"{each:f}" for each in values]]), pa.array([pattern] * 41))) is not None:
             assert found.to_pylist() == [None, *[overload.evaluate(each, pattern) for each in values]], pattern
             taken += 1
+        if sql := PLAIN_FAST_PATHS[overload.key]("v", constant_operand(pattern, text)):
+            assert run(sql, text, [None, *[f"{each:f}" for each in values]], text) == found.to_pylist(), pattern
+            printed += 1
     assert taken > 60
+    assert printed > 30
     assert overload.on_columns(pa.array(["1"] * 40), pa.array(["9", "99"] * 20)) is None
 
 

@@ -95,6 +95,7 @@ def test_plain_decimals() -> None:
             await compare("SELECT a, b, a % b, sign(a), round(a / b, 2), floor(a / b), trunc(a / b, 9) FROM pairs WHERE b <> 0 ORDER BY id")
             await compare("SELECT a, b, div(a, b), trim_scale(a), a ^ 2 FROM pairs WHERE b <> 0 ORDER BY id")
             await compare("SELECT a, b, width_bucket(a, -2, b, 30) FROM pairs WHERE a <> 'NaN' AND abs(b) < 1e99 ORDER BY id")
+            await compare("SELECT to_char(v, 'FM999,990.00'), to_char(v / 3, '9999999999999,999.9S'), to_char(id, '09') FROM n ORDER BY id")
             for key in ("id / 5", "id % 2, id / 9", "id % 7"):
                 await compare(f"SELECT trim_scale(min(v / 3)), trim_scale(max(v / 3)) FROM n GROUP BY {key} ORDER BY {key}")
             for wrong in ("v % 0.0", "v / 0", "round(v / 0, 2)"):
