@@ -8,6 +8,7 @@ from tests.differential.postgres import NoPostgresError
 SEEDS = [pytest.param(range(1, 11), id="few"), pytest.param(range(11, 45), id="many", marks=pytest.mark.long)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seeds", SEEDS)
 def test_types_and_stored_values_are_those_of_postgres(seeds):
     try:

@@ -64,6 +64,7 @@ WAIT_EVENTS = dict.fromkeys(("flushed commit", "lease moved", "lock not confirme
 LONG_HISTORIES = {"serializable": 400, "all": 400, "blocks": 200, "storage": 50, "lock_leases": 300, "watches": 300, "migrations": 300}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("profiles", "histories", "events"),
     [

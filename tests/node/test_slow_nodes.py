@@ -80,6 +80,7 @@ def drop_messages(host: Host, kind: type, patch: pytest.MonkeyPatch) -> None:
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("fault", "cause"), [(pauses, "standing still"), (slices, "processor time"), (slow_syncs, "syncs of its disk")])
 def test_a_slow_node_has_no_leases_until_it_recovers(fault: Fault, cause: str) -> None:
     async def body(hosts: Hosts) -> None:

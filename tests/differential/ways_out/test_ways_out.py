@@ -29,6 +29,7 @@ def clients() -> Iterator[Clients]:
         yield found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("type_", ODD)
 def test_odd_values(clients: Clients, type_: str) -> None:
     setup = [

@@ -137,6 +137,7 @@ def run(scenario: Callable[[Client, Client], Awaitable[None]]) -> None:
         trio.run(main)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", CHANGES)
 def test_statements_of_two_versions_leave_right_rows_and_entries(change: str) -> None:
     async def scenario(one: Client, two: Client) -> None:

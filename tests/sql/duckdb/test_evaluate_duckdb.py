@@ -308,6 +308,7 @@ def check(duckdb_connection: duckdb.DuckDBPyConnection, overload: Overload, valu
     assert run_duckdb(duckdb_connection, text, values, types, result) == wanted, (overload.key, values, text)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("key", EVALUABLE)
 def test_duckdb_and_evaluator_agree(duckdb_connection: duckdb.DuckDBPyConnection, key: str) -> None:
     overload = OVERLOADS[key]

@@ -302,6 +302,7 @@ def test_the_column_form_of_the_cast_to_jsonb() -> None:
         assert as_jsonb(pa.array(["1"] * 99 + [wrong])) is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("zone", [":Europe/Berlin", "America/Sao_Paulo", "Australia/Lord_Howe", "Pacific/Apia", "Africa/Casablanca", "EST"])
 def test_column_forms_of_zones_around_changes_of_clocks(zone: str) -> None:
     rules, first = time_zone(zone), parse_timestamp("2011-01-01", with_zone=True)

@@ -157,6 +157,7 @@ CASTS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("text", CASTS)
 def test_casts_agree(duckdb_connection: duckdb.DuckDBPyConnection, text: str) -> None:
     @settings(max_examples=12, deadline=None, suppress_health_check=list(HealthCheck), database=None, derandomize=True)

@@ -200,6 +200,7 @@ def check(connection: Connection, script: Sequence[str]) -> None:
         assert min(counts["read"], counts["sent"]) > 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_statements_touch_only_the_large_values_that_they_need(name: str) -> None:
     with dsdb.connect(autocommit=True) as connection:

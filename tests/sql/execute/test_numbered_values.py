@@ -58,6 +58,7 @@ def connection() -> Iterator[Connection]:
         yield opened
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_local", [True, False])
 @pytest.mark.parametrize("query", [*NUMBERED, *OTHERS])
 def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.MonkeyPatch, query: str, is_local: bool) -> None:

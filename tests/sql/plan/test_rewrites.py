@@ -223,6 +223,7 @@ def without(monkeypatch, name):
         monkeypatch.setattr(rules, order, [each for each in getattr(rules, order) if each[0].__name__ != name])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "executor", "query", "part"), EFFECTS, ids=[each[0] for each in EFFECTS])
 def test_a_rule_changes_the_plan(name, executor, query, part, monkeypatch):
     [plan] = trio.run(outputs, executor, [f"EXPLAIN {query}"])

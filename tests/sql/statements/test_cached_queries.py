@@ -57,6 +57,7 @@ class Loaded:
         assert found == (len(expected), sum(expected) if expected else None)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_cached_rows_never_outlive_a_change(seed: int) -> None:
     chance = random.Random(seed)

@@ -46,6 +46,7 @@ def value_of(type_: str, chance: random.Random) -> str:
     return f"{chance.choice('[(')}{bounds[at]},{bounds[min(at + chance.choice((0, 1, 1, 2)), len(bounds) - 1)]}{chance.choice('])')}"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("type_", "symbol"),
     [*product([*BOUNDS, "inet", "datemultirange"], ["&&"]), ("numrange", "-|-"), ("daterange", "-|-"), ("inet", "<>"), ("inet", "=")],

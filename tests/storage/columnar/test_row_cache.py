@@ -117,6 +117,7 @@ def test_cached_rows_follow_all_writes():
         run(seed)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("plant", row_cache_mutants.PLANTS, ids=lambda plant: plant.__name__)
 def test_a_forgotten_write_is_found(plant, monkeypatch):
     plant(monkeypatch)

@@ -19,6 +19,7 @@ LIST = LayoutColumn(column_id=103, kind=Kind.ARRAY, element=TEXT)
 LARGE = {TEXT: "ä" * 200, BYTES: random.Random(1).randbytes(90), LIST: ("x" * 70, None)}
 
 
+@pytest.mark.long
 @settings(max_examples=25)
 @given(st.data())
 def test_detached_rows_expand_to_the_same_bytes_singly_and_in_batches(data: st.DataObject) -> None:

@@ -60,6 +60,7 @@ def check_flip(crashed: Path, copy: Path, name: str, at: int, bit: int) -> None:
     assert rows == ROWS, (name, at, bit)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("pattern", ["*.sst", "*.log", "MANIFEST-*", "CURRENT", "OPTIONS-*", "*.json", "IDENTITY", "SYNCED"])
 def test_no_row_is_lost_by_a_flipped_bit(crashed: Path, tmp_path: Path, pattern: str) -> None:
     chance, path = random.Random(pattern), max(crashed.glob(pattern))
