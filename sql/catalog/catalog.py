@@ -558,6 +558,7 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     schema_id = schema_of(descriptor)
     indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes) if index.name}
     constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
+    constraints |= {("constraint", schema_id, each.not_null.name) for each in descriptor.columns if each.not_null and each.not_null.name}
     nested = [column.type for column in descriptor.columns if column.type.element is not None or column.type.fields is not None]
     row_type_ids = {each.row_type_id for type_ in nested for each in types_within(type_)}
     children = {("child", number, "") for number in descriptor.referenced_by}

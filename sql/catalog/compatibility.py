@@ -77,7 +77,7 @@ def _knows_layout(table: TableDescriptor, other: TableDescriptor) -> bool:
 
 def is_same_check(check: CheckDescriptor, other: CheckDescriptor, table: TableDescriptor, later: TableDescriptor) -> bool:
     """Tell whether two versions of a table mean the same constraint by two checks, which may have been renamed, as may their columns."""
-    if check.not_null != other.not_null:
+    if check.not_null != other.not_null or check.is_enforced != other.is_enforced:
         return False
     return check.expression == other.expression or (check.name == other.name and _has_renamed(table, later))
 
@@ -111,7 +111,7 @@ def _columns_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
     left = {column.column_id for column in new.columns}
     # Newer statements do not store a removed column.  Older ones would find NULL there, and refuse it when they update the row.
     required = {check.not_null for check in old.checks}
-    return all(column.column_id in left or (column.nullable and column.column_id not in required) for column in old.columns)
+    return all(column.column_id in left or (not column.is_required and column.column_id not in required) for column in old.columns)
 
 
 def _validations(type_: SqlType) -> int:
@@ -182,10 +182,10 @@ def _writes_outlive(used: TableDescriptor, present: TableDescriptor) -> bool:
         if needed >= IndexState.WRITE_ONLY and _state_of(used.index(index.index_id)) < needed:
             return False
     before = {column.column_id: column for column in used.columns}
-    conditions = {(check.expression, check.not_null) for check in used.checks}
+    conditions = {(check.expression, check.not_null, check.is_enforced) for check in used.checks}
     return (
         all(_values_outlive(before.get(column.column_id), column) for column in present.columns)
-        and all((check.expression, check.not_null) in conditions for check in present.checks)
+        and all((check.expression, check.not_null, check.is_enforced) in conditions for check in present.checks)
         and enforces(used, present.foreign_keys)
         and set(present.referenced_by) <= set(used.referenced_by)
     )
@@ -207,7 +207,7 @@ def _values_outlive(known: ColumnDescriptor | None, column: ColumnDescriptor) ->
     """Tell whether values that were written for one version of a column, or left out, are right for a later one."""
     if known is None:
         is_computed = column.default not in (None, "NULL") or column.identity is not None or column.generated is not None
-        return column.initial is not None or (column.nullable and not is_computed and column.conversion is None)
+        return column.initial is not None or (not column.is_required and not is_computed and column.conversion is None)
     has_same_default = known.hidden or (known.default, known.identity) == (column.default, column.identity)
     is_same = is_same_type(known.type, column.type) and known.generated == column.generated
-    return is_same and has_same_default and known.nullable <= column.nullable
+    return is_same and has_same_default and known.nullable <= column.nullable and known.is_required >= column.is_required

@@ -47,6 +47,18 @@ class IdentityKind(msgspec.Struct, frozen=True, array_like=True):
     is_default: bool = False
 
 
+class NotNullDescriptor(msgspec.Struct, frozen=True, kw_only=True):
+    """The NOT NULL of a column or domain, where it differs from a plain one (`not_nulls`).  name: "" for the generated one."""
+
+    name: str = ""
+    comment: str | None = None
+    is_valid: bool = True
+    """False lets writes refuse NULL although the column is `nullable`."""
+    is_no_inherit: bool = False
+    is_local: bool | None = None
+    """Whether the table has declared it, if a parent has it too; None: as for its column."""
+
+
 class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """A column of a table.  default: stored text of its DEFAULT expression (`stored.texts`), or None."""
 
@@ -80,6 +92,17 @@ class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it is generated when it is read.  Stored rows have NULL in it."""
     is_local: bool = True
     """False if its table has it only by inheritance, and so loses it with its parents."""
+    not_null: NotNullDescriptor | None = None
+
+    @property
+    def is_required(self) -> bool:
+        """Whether it has a NOT NULL, which may be NOT VALID."""
+        return not self.nullable or (self.not_null is not None and not self.not_null.is_valid)
+
+    @property
+    def passes_not_null(self) -> bool:
+        """Whether it has a NOT NULL that children inherit."""
+        return self.is_required and not self.hidden and not (self.not_null is not None and self.not_null.is_no_inherit)
 
     @property
     def generation(self) -> str:
@@ -229,6 +252,8 @@ class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the children of its table do not get it."""
     is_local: bool = True
     """As of `ColumnDescriptor`."""
+    is_enforced: bool = True
+    """False if writes ignore it (NOT ENFORCED).  It is not valid then."""
 
 
 class ForeignKeyAction(enum.StrEnum):
@@ -265,6 +290,8 @@ class ForeignKeyDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Ids of the columns that ON DELETE SET NULL or SET DEFAULT names; none if it sets all."""
     parent_key: str = ""
     """Of a partition: the name of the partitioned table's foreign key that it belongs to."""
+    is_enforced: bool = True
+    """As of `CheckDescriptor`."""
 
 
 class JobStatement(msgspec.Struct, frozen=True, kw_only=True):

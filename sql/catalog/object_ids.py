@@ -6,7 +6,7 @@
     index, constraint                     2³¹ + 512 · id of the table + a number within the table
 
 Invariants:
-- An object keeps its oid while it exists, except for policies, labels and defaults.
+- An object keeps its oid while it exists, except for policies, labels, defaults and NOT NULL.
 - Two objects have different oids, unless the ids of their tables differ by more than 65,535.  An index and its constraint have the same.
 
 Not here: the oids of PostgreSQL's own objects (`pg_catalog`, `types.type_ids`).
@@ -41,6 +41,7 @@ _TOASTS_FROM = _RULES_FROM + _KIND_OIDS // 2
 _POLICIES_OF_TABLE = 64
 _LABELS_OF_TYPE = 4_096
 _COLUMNS_OF_TABLE = 1_600
+_NOT_NULLS_OF_TABLE = 2_048
 _PARTS_FROM = 1 << 31
 _PARTS_OF_TABLE = 512
 _TABLES = (1 << 31) // _PARTS_OF_TABLE
@@ -142,6 +143,17 @@ def label_oid(type_id: int, place: int) -> int:
 def default_oid(table: TableDescriptor, number: int) -> int:
     """Return the oid of the default of the column with a number."""
     return _DEFAULTS_FROM + (table.table_id * _COLUMNS_OF_TABLE + number) % _KIND_OIDS
+
+
+def not_null_oid(holder_id: int, number: int = 0) -> int:
+    """Return the oid of the NOT NULL of a table's column with a number, or of a domain.  It shares the range of defaults."""
+    return _DEFAULTS_FROM + (holder_id * _NOT_NULLS_OF_TABLE + number) % _KIND_OIDS
+
+
+def holder_ids_of_not_null(oid: int) -> Sequence[int]:
+    """Return the ids of the tables and domains that a NOT NULL with an oid may belong to."""
+    is_not_null = _DEFAULTS_FROM <= oid < _DEFAULTS_FROM + _KIND_OIDS
+    return range((oid - _DEFAULTS_FROM) // _NOT_NULLS_OF_TABLE, _KIND_OIDS, _KIND_OIDS // _NOT_NULLS_OF_TABLE) if is_not_null else ()
 
 
 def descriptor_id(oid: int) -> int:

@@ -13,6 +13,8 @@ class PostgresVersion(NamedTuple):
     """A major version."""
 
     number: int
+    names_not_null: bool
+    """Whether NOT NULL is a constraint in the catalogue, which keeps its name and is inherited as a CHECK is (`not_nulls`)."""
     constants: Mapping[str, str]
     """Values of settings that no session changes."""
     defaults: Mapping[str, str]
@@ -25,6 +27,7 @@ class PostgresVersion(NamedTuple):
 
 POSTGRES_15 = PostgresVersion(
     number=15,
+    names_not_null=False,
     constants={"server_version": "15.0", "server_version_num": "150000"},
     defaults={},
     has_newer_catalog=False,
@@ -32,6 +35,7 @@ POSTGRES_15 = PostgresVersion(
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
+    names_not_null=True,
     constants={"server_version": "18.0", "server_version_num": "180000"},
     defaults={"isolation_mode": "postgres", "search_path": '"$user", public', "xmin_type": "xid"},
     has_newer_catalog=True,

@@ -107,7 +107,9 @@ def _with_removals(current: TableDescriptor, target: TableDescriptor) -> TableDe
         foreign_keys=tuple([key for key in current.foreign_keys if lowered.can_enforce(key)]),
         checks=tuple([check for check in current.checks if _is_kept(check, current, target)]),
         # Older statements would find NULL in columns that newer ones no longer store.
-        columns=tuple([column if column.column_id in left else _replace(column, nullable=True) for column in current.columns]),
+        columns=tuple(
+            [column if column.column_id in left else _replace(column, nullable=True, not_null=None) for column in current.columns]
+        ),
     )
 
 
@@ -200,7 +202,7 @@ def _moved_columns(current: TableDescriptor, target: TableDescriptor, work: list
 def _hidden(column: ColumnDescriptor) -> ColumnDescriptor:
     """Return a new column as it is before the last step."""
     nullable = column.nullable or column.initial is None
-    return _replace(column, hidden=True, nullable=nullable, generated=column.conversion or column.generated)
+    return _replace(column, hidden=True, nullable=nullable, not_null=None, generated=column.conversion or column.generated)
 
 
 def _others(current: TableDescriptor, layout: RowLayout) -> tuple[RowLayout, ...]:
@@ -294,7 +296,9 @@ def _moved_foreign_keys(current: TableDescriptor, target: TableDescriptor, work:
     # Version 86c58855 added a foreign key before its index.  Such a key is removed here, and added again later.
     for key in filter(current.can_enforce, current.foreign_keys):
         goal = wanted.pop(key.name, key)
-        if goal.is_valid and not key.is_valid:
+        if goal.is_enforced and not key.is_enforced:
+            key = _replace(key, is_enforced=True)
+        elif goal.is_valid and not key.is_valid:
             work.append(Work(WorkKind.VALIDATE_FOREIGN_KEY, key.name))
             key = _replace(key, is_valid=True)
         moved.append(key)

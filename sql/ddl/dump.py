@@ -441,4 +441,5 @@ class CreationOrder:
 
 def _bare(table: TableDescriptor) -> TableDescriptor:
     """Return the first form of a table without the constraints that CREATE TABLE leaves out."""
-    return _replace(table, foreign_keys=(), checks=tuple([check for check in table.checks if check.is_valid]))
+    columns = tuple([_replace(each, not_null=None) if each.nullable else each for each in table.columns])
+    return _replace(table, columns=columns, foreign_keys=(), checks=tuple([check for check in table.checks if check.is_valid]))

@@ -346,6 +346,8 @@ class CatalogView:
         # The name of an array type may be cut.
         if not isinstance(value, str) or value.startswith("pg_toast") or (value[:1] == "_" and len(value.encode()) > NAME_BYTES_MAX - 4):
             return None
+        if "_not_null" in value:
+            return None  # generated names of NOT NULL are not stored
         finders = (self.catalog.tables_with_index, self.catalog.tables_with_constraint)
         with_part = [
             self.catalog.table_by_id(each) for schema_id in self._schema_ids for find in finders for each in find(schema_id, value)

@@ -401,7 +401,7 @@ class TableReferences:
     """The foreign keys of a table, and those that refer to it, for one version of the catalogue."""
 
     def __init__(self, table: TableDescriptor, tables: TableLookup) -> None:
-        self.parents = [reference_of_key(table, key, tables) for key in table.foreign_keys if table.can_enforce(key)]
+        self.parents = [reference_of_key(table, key, tables) for key in table.foreign_keys if key.is_enforced and table.can_enforce(key)]
         """The table's own foreign keys."""
         above = {each.table_id: each for each in (table, *(tables.ancestors(table.table_id) if table.partition_of else ()))}
         children = [tables.table_by_id(table_id) for table_id in table.referenced_by if table_id != table.table_id]
@@ -412,7 +412,7 @@ class TableReferences:
             # The partitions of a child have its foreign keys, and its rows.
             if child is not None and child.partition_key is None
             for key in child.foreign_keys
-            if key.parent_id in above and child.can_enforce(key)
+            if key.parent_id in above and key.is_enforced and child.can_enforce(key)
         ]
         self.has_children = bool(self._children) or self._has_unknown_children
 

@@ -195,8 +195,8 @@ def _with_merged_check(table: TableDescriptor, new: Check, binder: StatementBind
     known = next((each for each in table.checks if each.name == new.name and not each.is_local), None)
     if known is None or known.expression != stored_expression(new.condition, Use.CHECK, table, binder):
         return None
-    if new.is_no_inherit or (new.is_valid and not known.is_valid):
-        kind = "inherited" if new.is_no_inherit else "NOT VALID"
+    if new.is_no_inherit or new.is_enforced != known.is_enforced or (new.is_valid and new.is_enforced and not known.is_valid):
+        kind = "NOT VALID" if new.is_enforced == known.is_enforced and not new.is_no_inherit else "inherited"
         raise InvalidObjectDefinitionError(f'constraint "{new.name}" conflicts with {kind} constraint on relation "{table.name}"')
     checks = [msgspec.structs.replace(each, is_local=True) if each is known else each for each in table.checks]
     return msgspec.structs.replace(table, checks=tuple(checks))
@@ -206,7 +206,9 @@ def _with_check(table: TableDescriptor, new: Check, catalog: Catalog, binder: St
     named = sorted({part.name for part in find_all(new.condition, exp.Column)})
     name = new.name or _row_constraint_name(table, named if len(named) == 1 else [], "check", catalog)
     expression = stored_expression(new.condition, Use.CHECK, table, binder)
-    check = CheckDescriptor(name=name, expression=expression, is_no_inherit=new.is_no_inherit)
+    check = CheckDescriptor(
+        name=name, expression=expression, is_no_inherit=new.is_no_inherit, is_valid=new.is_enforced, is_enforced=new.is_enforced
+    )
     return msgspec.structs.replace(table, checks=(*table.checks, check))
 
 
@@ -238,6 +240,8 @@ def _with_foreign_key(table: TableDescriptor, new: ForeignKey, catalog: Catalog,
         on_delete=new.on_delete,
         on_update=new.on_update,
         is_full=new.is_full,
+        is_valid=new.is_enforced,
+        is_enforced=new.is_enforced,
         is_deferrable=new.timing.is_deferrable,
         is_deferred=new.timing.is_deferred,
         delete_columns=_delete_columns(table, new.delete_columns, columns),

@@ -14,10 +14,11 @@ from dsdb.sql.bind.stored.expression_printer import Level
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.not_nulls import stores_names
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of, next_value_text
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, UndefinedObjectError
+from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainAction, DomainStatement, SetDefault, SetRequired
@@ -42,8 +43,13 @@ def changed_domain(domain: DomainDescriptor, action: DomainAction, binder: State
     match action:
         case SetDefault():
             return _replace(domain, default=None if action.expression is None else _default(action.expression, domain, binder))
+        case SetRequired(is_required=False):
+            return _replace(domain, is_required=False, not_null_name="", not_null_comment=None)
         case SetRequired():
-            return _replace(domain, is_required=action.is_required)
+            name = action.name if action.name and stores_names(binder.catalog) else ""
+            return domain if domain.is_required else _replace(domain, is_required=True, not_null_name=name)
+        case ChangeCheck() if means_not_null(action, domain, binder):
+            return changed_domain(domain, SetRequired(False), binder) if action.fields is None else _changed_not_null(domain, action.fields)
         case AddCheck():
             name = action.name or default_name(domain.name, (), "check", lambda each: domain.check(each) is not None)
             if domain.check(name) is not None:
@@ -55,6 +61,20 @@ def changed_domain(domain: DomainDescriptor, action: DomainAction, binder: State
         case _:
             assert_never(action)
     return _replace(domain, checks=tuple(sorted(checks, key=lambda check: check.name)))
+
+
+def means_not_null(action: ChangeCheck, domain: DomainDescriptor, binder: StatementBinder) -> bool:
+    """Tell whether an action names the NOT NULL of a domain.  As 15, DROP CONSTRAINT IF EXISTS skips that."""
+    is_known = binder.session.settings.postgres.names_not_null or not action.if_exists
+    return is_known and (found := domain.not_null) is not None and found.name == action.name
+
+
+def _changed_not_null(domain: DomainDescriptor, fields: dict[str, str | bool | None]) -> DomainDescriptor:
+    if "is_valid" in fields:
+        raise WrongObjectTypeError(f'the NOT NULL of domain "{domain.name}" is not a check constraint')
+    if "name" in fields and domain.check(str(fields["name"])) is not None:
+        raise DuplicateObjectError(f'constraint "{fields["name"]}" for domain {quoted_name(domain.name)} already exists')
+    return _replace(domain, **{f"not_null_{field}": value for field, value in fields.items()})
 
 
 def _changed_checks(domain: DomainDescriptor, action: ChangeCheck) -> list[DomainCheck]:
@@ -109,6 +129,7 @@ def create_domain_text(domain: DomainDescriptor, names: Names) -> str:
     clauses = [f"CREATE DOMAIN {qualified_type(domain.defined_type, names)} AS {base}"]
     if domain.default is not None or any(below.default is not None for below in domains_of(domain.base, names.catalog)[:1]):
         clauses.append(f"DEFAULT {'NULL' if domain.default is None else display.of_domain(domain.default, domain.base, Level.SUM)}")
+    clauses += [f"CONSTRAINT {quoted_name(domain.not_null_name)}"] if domain.not_null_name else []
     clauses += ["NOT NULL"] * domain.is_required
     clauses += [f"CONSTRAINT {quoted_name(check.name)} {check_text(domain, check, display)}" for check in domain.checks if check.is_valid]
     return " ".join(clauses)

@@ -76,9 +76,11 @@ class Heritage:
             for column in inheritable_columns(parent).values():
                 self._add(_replace(inherited_column(column), is_local=False))
             for name, check in inheritable_checks(parent).items():
-                known = self.checks.setdefault(name, _replace(check, comment=None, is_valid=True, is_local=False))
+                known = self.checks.setdefault(name, _replace(check, comment=None, is_valid=check.is_enforced, is_local=False))
                 if known.expression != check.expression:
                     raise DuplicateObjectError(f'check constraint name "{name}" appears multiple times but with different expressions')
+                if check.is_enforced:
+                    self.checks[name] = _replace(known, is_enforced=True, is_valid=True)
 
     def _add(self, column: ColumnDescriptor) -> None:
         known = self.columns.setdefault(name := column.name, column)
@@ -106,7 +108,7 @@ class Heritage:
             raise InvalidColumnDefinitionError(f'column "{name}" inherits from generated column but specifies its own values')
         if with_nan(own.type) == inherited.type:
             own = _replace(own, type=inherited.type)
-        settings = {"storage": inherited.storage, "compression": own.compression or inherited.compression}
+        settings = {"storage": own.storage or inherited.storage, "compression": own.compression or inherited.compression}
         check_same_type(inherited, own if overrides else _replace(inherited, type=own.type), f'column "{name}" has a {{}} conflict')
         return _replace(own if overrides else inherited, nullable=own.nullable and inherited.nullable, is_local=True, **settings)
 

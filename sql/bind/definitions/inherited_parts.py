@@ -22,7 +22,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.compatibility import enforces, is_same_check
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
-from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InvalidTableDefinitionError
+from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InvalidObjectDefinitionError, InvalidTableDefinitionError
 
 _replace = msgspec.structs.replace
 
@@ -36,8 +36,9 @@ def column_ids(source: TableDescriptor, table: TableDescriptor) -> dict[int, int
 def inherited_column(column: ColumnDescriptor) -> ColumnDescriptor:
     """Return a column as a partition gets it.  As in PostgreSQL 15, that is without its identity."""
     identity = column.identity if column.identity is not None and column.identity.is_default else None
-    kept = {field: getattr(column, field) for field in ("nullable", "default", "generated", "is_virtual", "storage", "compression")}
-    return ColumnDescriptor(column_id=0, name=column.name, type=column.type, identity=identity, **kept)
+    kept = {field: getattr(column, field) for field in ("default", "generated", "is_virtual", "storage", "compression")}
+    nullable = column.nullable or not column.passes_not_null
+    return ColumnDescriptor(column_id=0, name=column.name, type=column.type, nullable=nullable, identity=identity, **kept)
 
 
 def index_shape(table: TableDescriptor, index: IndexDescriptor) -> object:
@@ -133,6 +134,8 @@ def _with_checks(table: TableDescriptor, parent: TableDescriptor, before: TableD
         known = checks.get(check.name)
         if known is not None and (known.expression != check.expression or known.is_no_inherit):
             raise DuplicateObjectError(f'constraint "{check.name}" for relation "{table.name}" already exists')
+        if known is not None and check.is_enforced > known.is_enforced:
+            raise InvalidObjectDefinitionError(f'constraint "{check.name}" conflicts with NOT ENFORCED constraint on "{table.name}"')
         checks[check.name] = _replace(check, comment=None) if known is None else _replace(known, is_valid=known.is_valid or check.is_valid)
     return _replace(table, checks=tuple(checks.values()))
 

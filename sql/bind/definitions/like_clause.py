@@ -20,6 +20,7 @@ from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.stored.object_names import resolve_types
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.not_nulls import not_nulls, with_not_null
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.parse.parser import parse_expression, parse_part
@@ -84,6 +85,8 @@ def _definitions(source: LikeSource, binder: StatementBinder) -> Iterator[str]:
             yield _column_text(table, column, options, binder)
     if table.query is not None:
         return
+    if binder.session.settings.postgres.names_not_null:
+        yield from [f"CONSTRAINT {quoted_name(each.name)} {each.definition}" for each in not_nulls(table).values()]
     for constraint in constraints_of(table, binder.catalog):
         if constraint.kind == "CHECK" and "constraints" in options:
             yield f"CONSTRAINT {quoted_name(constraint.name)} {constraint.definition}"
@@ -95,7 +98,7 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: froz
     display = display_for_dumps(binder.catalog, table)
     text = f"{quoted_name(column.name)} {type_name(column.type, binder.catalog)}{display.names.collate_clause(column.type)}"
     text += " ALLOW NAN" * (without_nan(column.type) != column.type)
-    text += "" if column.nullable else " NOT NULL"
+    text += " NOT NULL" * column.is_required
     if column.generated is not None:
         clause = f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) {column.generation}"
         return f"{text} {clause}" if "generated" in options else text
@@ -133,6 +136,8 @@ def _with_constraint_comments(table: TableDescriptor, source: LikeSource) -> Tab
         return (index is owner.primary, *(owner.column_by_id(part.column_id).name for part in index.columns))
 
     old = source.table
+    for name, found in not_nulls(old).items():
+        table = table if found.stored.comment is None else with_not_null(table, name, comment=found.stored.comment)
     if "constraints" in source.options:
         texts = {check.name: check.comment for check in old.checks}
         table = _replace(table, checks=tuple([_replace(check, comment=texts.get(check.name, check.comment)) for check in table.checks]))

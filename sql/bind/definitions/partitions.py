@@ -128,6 +128,8 @@ def check_partitioned(table: TableDescriptor) -> None:
         raise InvalidParameterError(f'unrecognized parameter "{table.parameters[0].partition("=")[0]}"', hint="Set it for the partitions.")
     if any(check.is_no_inherit for check in table.checks):
         raise InvalidTableDefinitionError(f'cannot add NO INHERIT constraint to partitioned table "{table.name}"')
+    if any(column.not_null is not None and column.not_null.is_no_inherit for column in table.columns):
+        raise FeatureNotSupportedError("not-null constraints on partitioned tables cannot be NO INHERIT")
     if any(index.exclusion for index in table.indexes):
         raise FeatureNotSupportedError("exclusion constraints are not supported on partitioned tables", hint="Add one to each partition.")
     if any(index.is_clustered for index in table.indexes):

@@ -7,7 +7,7 @@ Not here: UNIQUE, CHECK and foreign keys (`constraints`), which are added to the
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress
 from typing import Any
 
@@ -31,6 +31,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.not_nulls import changed_not_null, inheritable_not_nulls, stores_names
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.catalog.stored.texts import Use, ids_in
 from dsdb.sql.errors import (
@@ -170,6 +171,7 @@ class _Reader:
         self._is_partitioned = is_partitioned or (base is not None and base.partition_key is not None)
         self.inherited: Mapping[str, ColumnDescriptor] = {}
         """The columns of a new partition, which the elements only add clauses to."""
+        self.parents: Sequence[TableDescriptor] = ()
         self._name, self._binder, self._base = name, binder, base
         self._columns: list[_Column] = []
         self._table = TableDefinition(name=name)
@@ -188,9 +190,11 @@ class _Reader:
                 case Unique(is_key=True) if not (constraint.timing.is_deferrable or self._is_partitioned):
                     self._primary_key(constraint)
                 case NotNull():
-                    self._require(constraint.column)
+                    self._require(constraint)
                 case _:
                     others.append(constraint)
+        if self.parents:
+            self._inherit_not_nulls({each.column.name for each in constraints if isinstance(each, NotNull)})
         if not self._has_key and self._base is None:
             self._add_row_id()
         if len(self._columns) + (0 if self._base is None else len(self._base.columns)) > COLUMNS_MAX:
@@ -208,17 +212,36 @@ class _Reader:
             merged.append(_Column(descriptor=descriptor) if known is None else _replace(known, descriptor=descriptor))
         self._columns = [*merged, *own.values()]
 
-    def _require(self, name: ColumnName) -> None:
+    def _require(self, new: NotNull) -> None:
+        name = new.column
         column = next((each for each in self._columns if each.descriptor.name == name.name), None)
         if column is None:
             raise UndefinedColumnError(f'column "{name.name}" of relation "{self._name}" does not exist', position=name.position)
         column.change(nullable=False)
+        if new.name and stores_names(self._binder.catalog):
+            column.descriptor = changed_not_null(column.descriptor, name=new.name)
+        if new.is_no_inherit:
+            column.descriptor = changed_not_null(column.descriptor, is_no_inherit=True)
+
+    def _inherit_not_nulls(self, declared: Set[str]) -> None:
+        """Give the columns the NOT NULL of the parents.  declared: the columns that have one of their own."""
+        above = inheritable_not_nulls(*self.parents)
+        is_named = self._binder.session.settings.postgres.names_not_null and stores_names(self._binder.catalog)
+        for column in [each for each in self._columns if each.descriptor.name in above]:
+            column.change(nullable=False)
+            own = column.descriptor
+            if not own.passes_not_null:
+                raise DatatypeMismatchError(f'cannot define not-null constraint with NO INHERIT on inherited column "{own.name}"')
+            if is_named and own.name in declared:
+                column.descriptor = changed_not_null(own, is_local=True)
+            elif is_named:
+                column.descriptor = changed_not_null(own, is_local=False, name=above[own.name].name)
 
     def _with_columns(self) -> TableDefinition:
         sequences = [column.sequence for column in self._columns if column.sequence is not None]
         return _replace(self._table, columns=tuple([column.descriptor for column in self._columns]), sequences=tuple(sequences))
 
-    def _column(self, new: ColumnDefinition) -> list[Constraint]:
+    def _column(self, new: ColumnDefinition) -> list[Constraint | NotNull]:
         """Add a column, and return the constraints in its definition."""
         name, type_node = new.name, new.type.this
         if self._base is not None and self._base.column(name) is not None:
@@ -235,6 +258,8 @@ class _Reader:
             column.descriptor = self.inherited[name]
             if any(isinstance(clause, Default) for clause in new.clauses):
                 column.change(default=None, identity=None)
+        if new.storage is not None:
+            column.change(storage=checked_storage(new.storage, column_type))
         if new.compression is not None:
             column.change(compression=checked_compression(new.compression, column_type))
         if serial is not None:
@@ -243,8 +268,6 @@ class _Reader:
         self._check_clauses(new, is_serial=serial is not None)
         for clause in new.clauses:
             match clause:
-                case Nullable():
-                    column.change(nullable=clause.is_nullable and (name not in self.inherited or column.descriptor.nullable))
                 case Default():
                     self._default(column, clause.expression)
                 case Generated():
@@ -252,15 +275,15 @@ class _Reader:
                     column.expression = clause.expression
                 case Identity():
                     self._identity(column, clause)
-        return [clause for clause in new.clauses if isinstance(clause, Constraint)]
+        return [clause for clause in new.clauses if isinstance(clause, Constraint | NotNull)]
 
     def _check_clauses(self, new: ColumnDefinition, *, is_serial: bool) -> None:
         """Check that the clauses of a column do not contradict each other.  Raises SqlSyntaxError."""
         counts = Counter(map(type, new.clauses))
         defaults, identities, generated = counts[Default] + is_serial, counts[Identity], counts[Generated]
-        is_required = is_serial or identities or Nullable(False) in new.clauses
+        is_required = is_serial or identities or counts[NotNull]
         faults = {
-            "conflicting NULL/NOT NULL declarations": is_required and Nullable(True) in new.clauses,
+            "conflicting NULL/NOT NULL declarations": is_required and counts[Nullable],
             "multiple default values specified": defaults > 1,
             "multiple identity specifications": identities > 1,
             "multiple generation clauses specified": generated > 1,
@@ -387,6 +410,17 @@ def generation_text(node: exp.Expr, column: ColumnDescriptor, table: TableDescri
     return text
 
 
+def checked_storage(name: str, type_: SqlType) -> str:
+    """Return a storage mode as a column has it.  Raises InvalidParameterError, FeatureNotSupportedError."""
+    if name == "default":
+        return ""
+    if name not in ("plain", "main", "external", "extended"):
+        raise InvalidParameterError(f'invalid storage type "{name}"')
+    if name != "plain" and type_.element is None and entry_of(type_).storage == "p":
+        raise FeatureNotSupportedError(f"column data type {type_.general_name} can only have storage PLAIN")
+    return name
+
+
 def checked_compression(name: str, type_: SqlType) -> str:
     """Return a method of compression as a column has it.  Raises InvalidParameterError, FeatureNotSupportedError."""
     if name == "default":
@@ -431,7 +465,9 @@ def read_child(name: str, elements: Sequence[TableElement], parents: Sequence[Ta
     for parent in parents:
         check_may_inherit(parent, binder)
     heritage, ids = Heritage(parents), tuple([each.table_id for each in parents])
-    table = _Reader(name, binder).read(elements, heritage)
+    reader = _Reader(name, binder)
+    reader.parents = parents
+    table = reader.read(elements, heritage)
     return _replace(table, inherits_from=ids, inherited_checks=tuple(heritage.checks.values()), notices=tuple(heritage.notices))
 
 
@@ -440,6 +476,7 @@ def read_partition(
 ) -> TableDefinition:
     """Read the elements of CREATE TABLE … PARTITION OF.  A leaf also gets the primary key of its parent.  Raises SqlErrors."""
     reader, given = _Reader(name, binder, is_partitioned=is_partitioned), dict[str, ColumnDefinition]()
+    reader.parents = [parent]
     reader.inherited = {column.name: inherited_column(column) for column in parent.columns if not column.hidden}
     for each in [each for each in elements if isinstance(each, ColumnDefinition)]:
         if each.name not in reader.inherited:

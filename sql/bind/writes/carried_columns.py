@@ -95,7 +95,8 @@ def _is_uniform(tree: PartitionTree) -> bool:
         if not (
             all(each.parent_index in indexes for each in table.indexes)
             and all(each.parent_key for each in table.foreign_keys)
-            and {each.expression for each in table.checks} <= {each.expression for each in parent.checks}
+            and {each.expression for each in table.checks} <= {each.expression for each in parent.checks if each.is_enforced}
+            and not any(each.nullable and each.is_required for each in table.columns)
         ):
             return False
     return True

@@ -270,7 +270,7 @@ class RowConstraints:
         self._table, self._positions = table, target.columns
         self._shown = _readable(table, binder)
         becoming = {check.not_null for check in table.checks}
-        required = [at for at, column in enumerate(table.columns) if not column.nullable or column.column_id in becoming]
+        required = [at for at, column in enumerate(table.columns) if column.is_required or column.column_id in becoming]
         self.required = tuple([at for at in required if not table.columns[at].is_virtual])
         """Positions of the stored columns that are NOT NULL."""
         checks: list[tuple[str | int, CompiledExpression]] = []
@@ -278,7 +278,9 @@ class RowConstraints:
             if at in required:
                 has_value = negated(null_test(value))
                 checks.append((at, CompiledExpression(has_value, binder.compile(has_value, target.columns))))
-        checks += [(check.name, stored(check.expression, Use.CHECK)) for check in table.checks if check.not_null is None]
+        checks += [
+            (check.name, stored(check.expression, Use.CHECK)) for check in table.checks if check.not_null is None and check.is_enforced
+        ]
         self._checks = tuple([(name, rule.compiled) for name, rule in checks])
         self.conditions = (*domains, *[rule for _, rule in checks])
         """The tests of domains, which raise their errors, and the CHECK constraints."""

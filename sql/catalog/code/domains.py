@@ -10,6 +10,7 @@ import msgspec
 
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
+from dsdb.sql.text.names import generated_name
 from dsdb.sql.types.sql_type import DomainName, SqlType
 
 VALUE = "value"
@@ -41,6 +42,16 @@ class DomainDescriptor(Member, frozen=True, kw_only=True):
     validations: int = 0
     """As in `DomainName`, without those of the base."""
     grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.USAGE),)
+    not_null_name: str = ""
+    """Empty for the generated one."""
+    not_null_comment: str | None = None
+
+    @property
+    def not_null(self) -> DomainCheck | None:
+        """Its NOT NULL as a constraint, if it has one.  Its name gives way to those of `checks`."""
+        names = [self.not_null_name, *[generated_name(self.name, "", f"not_null{at or ''}") for at in range(len(self.checks) + 1)]]
+        name = next(each for each in names if each and self.check(each) is None)
+        return DomainCheck(name=name, expression="VALUE IS NOT NULL", comment=self.not_null_comment) if self.is_required else None
 
     @property
     def defined_type(self) -> SqlType:

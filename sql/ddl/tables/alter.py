@@ -24,6 +24,7 @@ from dsdb.sql.bind.definitions.constraints import add_constraint
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.not_nulls import with_fixed_names
 from dsdb.sql.catalog.transition import Step, Work, WorkKind, has_work, next_step
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.core.plan import need_txn_block, wait_idle
@@ -38,10 +39,10 @@ from dsdb.sql.ddl.tables.columns import (
     set_default,
     set_expression,
     set_identity,
-    set_not_null,
 )
 from dsdb.sql.ddl.tables.constraints import add_constraints, add_index_constraint, alter_constraint, drop_constraint, validate_constraint
 from dsdb.sql.ddl.tables.dependents import keep_listed
+from dsdb.sql.ddl.tables.not_nulls import set_not_null
 from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
@@ -177,6 +178,8 @@ class AlterTablePlan:
             need_txn_block(execution)  # its first child may be younger than this plan
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog), self._graph_of)
         await self._apply(alteration)
+        if alteration.names_not_null:
+            alteration.table = with_fixed_names(alteration.table, table, editor.catalog)
         keep_listed(alteration)
         check_foreign_keys(alteration)
         if not execution.is_in_txn_block:

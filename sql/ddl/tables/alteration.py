@@ -71,6 +71,11 @@ class Alteration:
         self.changes_access = True
 
     @property
+    def names_not_null(self) -> bool:
+        """Whether the session treats NOT NULL as PostgreSQL 18 does."""
+        return self.binder.session.settings.postgres.names_not_null
+
+    @property
     def has_primary_key(self) -> bool:
         """Whether the table has a primary key that is not hidden."""
         return not any(self.table.column_by_id(part.column_id).hidden for part in self.table.primary.columns)

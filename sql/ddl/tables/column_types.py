@@ -267,6 +267,7 @@ def _is_needed(column: ColumnDescriptor, alteration: Alteration) -> bool:
     return (
         column.identity is not None
         or column.generated is not None
+        or (column.nullable and column.is_required)
         or any(uses_column(table, index, column_id) for index in (table.primary, *table.indexes))
         or any(check_uses_column(table, check, column_id) for check in table.checks)
         or bool(statistics_on(table, alteration.editor.catalog, column_id))

@@ -1,4 +1,4 @@
-"""Actions of ALTER TABLE on columns: ADD, DROP, defaults, NOT NULL, identities and generation expressions.
+"""Actions of ALTER TABLE on columns: ADD, DROP, defaults, identities and generation expressions.
 
     ADD COLUMN a int DEFAULT 7                     older rows stay; `ColumnDescriptor.initial` is their value
     ADD COLUMN u uuid DEFAULT gen_random_uuid()    a backfill gives each older row a value of its own (`is_filling`)
@@ -55,7 +55,6 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetDefault,
     SetExpression,
     SetIdentity,
-    SetNotNull,
 )
 from dsdb.sql.parse.schema.constraints import Constraint
 from dsdb.sql.parse.schema.sequences import SequenceOptions
@@ -213,17 +212,6 @@ def _keep_own_sequence(column: ColumnDescriptor, alteration: Alteration) -> None
         data_type = str(type_) if sequence.maximum <= column_sequence("", type_).maximum else sequence.data_type
         kept = _replace(sequence, owner_column_id=column.column_id, data_type=data_type, cache=sequence.asked_cache)
         alteration.editor.replace_sequence(sequence, kept)
-
-
-def set_not_null(action: SetNotNull, alteration: Alteration) -> None:
-    """Let a column have NULL or not."""
-    column, table = alteration.column(action.column), alteration.table
-    if not action.is_required:
-        if column.identity is not None and column.identity.always:
-            raise SqlSyntaxError(f'column "{column.name}" of relation "{table.name}" is an identity column')
-        if any(part.column_id == column.column_id for part in (table.declared_key or table.primary).columns):
-            raise InvalidTableDefinitionError(f'column "{column.name}" is in a primary key')
-    alteration.replace_column(column, nullable=not action.is_required)
 
 
 async def add_identity(action: AddIdentity, alteration: Alteration) -> None:

@@ -10,6 +10,7 @@ from dsdb.sql.bind.context.session import find_table_or_view
 from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.not_nulls import find_not_null, with_not_null
 from dsdb.sql.ddl.core.objects import visible_column
 from dsdb.sql.ddl.tables.indexes import named_index
 from dsdb.sql.ddl.tables.table_change import TableChange, TableChangePlan
@@ -50,6 +51,8 @@ def _on_constraint(table: TableDescriptor, name: str, text: str | None) -> Table
     for index in (table.primary, *(index for index in table.indexes if index.is_constraint)):
         if index.name == name:
             return with_index(table, index, comment=text)
+    if (not_null := find_not_null(table, name)) is not None:
+        return with_not_null(table, not_null.column.name, comment=text)
     changed = _replace(
         table,
         checks=tuple([_replace(check, comment=text) if check.name == name else check for check in table.checks]),

@@ -20,6 +20,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexCo
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.dependents import drop_foreign_key, drop_grouping_views, drop_key_users
+from dsdb.sql.ddl.tables.not_nulls import drop_not_null, named_not_null, require, set_inheritable
 from dsdb.sql.ddl.tables.renames import check_free, constraint_names, with_renamed_index
 from dsdb.sql.errors import (
     DependentObjectsError,
@@ -85,6 +86,8 @@ async def drop_constraint(action: DropConstraint, alteration: Alteration) -> Non
         trigger = f"trigger {name} on table {table.name}"
         message = f"cannot drop constraint {name} on table {table.name} because {trigger} requires it"
         raise DependentObjectsError(message, hint=f"You can drop {trigger} instead.")
+    elif (alteration.names_not_null or not action.if_exists) and (found := named_not_null(name, alteration)) is not None:
+        drop_not_null(found.column, alteration)
     elif action.if_exists:
         alteration.notices.append(Notice(f'constraint "{name}" of relation "{table.name}" does not exist, skipping'))
     else:
@@ -94,6 +97,11 @@ async def drop_constraint(action: DropConstraint, alteration: Alteration) -> Non
 def validate_constraint(action: ValidateConstraint, alteration: Alteration) -> None:
     """Check the rows that were written before a constraint with NOT VALID."""
     table, name = alteration.table, action.name
+    if (not_null := named_not_null(name, alteration)) is not None:
+        require(not_null.column.name, alteration, is_valid=True)
+        return
+    if any(name == found.name and not found.is_enforced for found in table.row_constraints):
+        raise ObjectNotInStateError("cannot validate NOT ENFORCED constraint")
     if any(name == found.name for found in table.row_constraints):
         alteration.table = _replace(
             table,
@@ -107,13 +115,23 @@ def validate_constraint(action: ValidateConstraint, alteration: Alteration) -> N
 
 
 def alter_constraint(action: AlterConstraint, alteration: Alteration) -> None:
-    """Change when a foreign key is checked."""
-    table = alteration.table
-    if action.name not in constraint_names(table):
+    """Change whether and when a foreign key is checked, or whether children inherit a NOT NULL."""
+    table, not_null = alteration.table, named_not_null(action.name, alteration)
+    if not_null is None and action.name not in constraint_names(table):
         raise _undefined(action.name, alteration)
+    if action.is_inheritable is not None:
+        if not_null is None:
+            raise WrongObjectTypeError(f'constraint "{action.name}" of relation "{table.name}" is not a not-null constraint')
+        set_inheritable(not_null, alteration, is_inheritable=action.is_inheritable)
+        return
     if all(key.name != action.name for key in table.foreign_keys):
         raise WrongObjectTypeError(f'constraint "{action.name}" of relation "{table.name}" is not a foreign key constraint')
-    changes = {"is_deferrable": action.is_deferrable, "is_deferred": action.is_deferred}
+    changes = {} if action.timing is None else action.timing._asdict()
+    known = next(key for key in table.foreign_keys if key.name == action.name)
+    if action.is_enforced not in (None, known.is_enforced):
+        if known.parent_key:
+            raise ObjectNotInStateError(f'cannot alter inherited constraint "{known.name}" on relation "{table.name}"')
+        changes |= {"is_enforced": action.is_enforced, "is_valid": action.is_enforced}
     keys = [_replace(key, **changes) if key.name == action.name else key for key in table.foreign_keys]
     alteration.table = _replace(table, foreign_keys=tuple(keys))
 

@@ -20,6 +20,7 @@ from dsdb.sql.bind.definitions.row_ttl import with_ttl
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.not_nulls import with_fixed_names
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
@@ -82,7 +83,7 @@ async def new_table(create: CreateTable, schema_id: int, editor: CatalogEditor, 
     table = with_ttl(table, create.ttl_options, editor.catalog, binder)
     if table.partition_key is not None:
         check_partitioned(table)
-    return table
+    return with_fixed_names(table, None, editor.catalog) if binder.session.settings.postgres.names_not_null else table
 
 
 class CreateTableAsPlan:

@@ -24,6 +24,7 @@ from dsdb.sql.ddl.core.plan import need_txn_block
 from dsdb.sql.ddl.tables.alter import AlterTablePlan, apply_all
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.constraints import validate_constraint
+from dsdb.sql.ddl.tables.not_nulls import follow_not_nulls, repeated_actions
 from dsdb.sql.ddl.tables.parents import check_mergeable
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InvalidTableDefinitionError
 from dsdb.sql.parse.schema.alter_actions import (
@@ -89,12 +90,16 @@ class ParentChangePlan:
                 raise FeatureNotSupportedError(f'column "{name}" cannot allow NaN: "{alteration.table.name}" has it from several parents')
         if self._is_only and (added or taken):
             raise _only_error()
+        checks = inheritable_checks(*olds)
+        taken = [each for each in taken if not (isinstance(each, Rename) and each.kind == "constraint" and each.name not in checks)]
         if self._is_only:
             self._keep_dropped(alteration)
         else:
             taken += [each for each in self._actions if isinstance(each, SetDefault | SetNotNull | SetStatistics | SetColumnStorage)]
             taken += self._key_columns(first, catalog)
-            await apply_all([*self._drops(alteration.table, kept, olds, parents), *taken], alteration, list(added.values()))
+            actions = [*self._drops(alteration.table, kept, olds, parents), *repeated_actions(taken, alteration)]
+            await apply_all(actions, alteration, list(added.values()))
+            follow_not_nulls(olds, parents, alteration)
         for old, parent in zip(olds, parents):
             known, dropped = inheritable_checks(old), self._dropped(DropConstraint)
             for check in inheritable_checks(parent).values():

@@ -20,6 +20,7 @@ from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of, with_parents
+from dsdb.sql.catalog.not_nulls import find_not_null, lacks_not_null, with_not_null
 from dsdb.sql.ddl.core.partition_rules import note_partitions
 from dsdb.sql.ddl.core.plan import edit_draft, need_txn_block
 from dsdb.sql.ddl.tables.alteration import Alteration
@@ -39,6 +40,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     AddIndexConstraint,
     AllowNan,
     AlterAction,
+    AlterConstraint,
     DropColumn,
     DropConstraint,
     DropGenerated,
@@ -131,7 +133,7 @@ def _check_fits(parent: TableDescriptor, table: TableDescriptor, catalog: Catalo
         if (column := columns.get(name)) is None:
             raise DatatypeMismatchError(f'child table is missing column "{name}"')
         check_same_type(inherited, column, f'child table "{table.name}" has different {{}} for column "{name}"')
-        if column.nullable and not inherited.nullable and not is_restored:
+        if lacks_not_null(column, inherited) and not is_restored:
             raise DatatypeMismatchError(f'column "{name}" in child table must be marked NOT NULL')
         if inherited.generated not in (None, column.generated) and not is_restored:
             raise DatatypeMismatchError(f'column "{name}" in child table must have the generation expression of its parent')
@@ -145,14 +147,16 @@ def _check_fits(parent: TableDescriptor, table: TableDescriptor, catalog: Catalo
 
 def check_mergeable(inherited: CheckDescriptor, own: CheckDescriptor, table: TableDescriptor) -> None:
     """Check that a child's CHECK can stand for an equal one of its parent.  Raises InvalidObjectDefinitionError."""
-    if own.is_no_inherit or (inherited.is_valid and not own.is_valid):
-        kind = "non-inherited" if own.is_no_inherit else "NOT VALID"
+    if own.is_no_inherit or inherited.is_enforced > own.is_enforced or (inherited.is_valid and not own.is_valid):
+        kind = "non-inherited" if own.is_no_inherit else "NOT VALID" if own.is_enforced else "NOT ENFORCED"
         raise InvalidObjectDefinitionError(f'constraint "{own.name}" conflicts with {kind} constraint on child table "{table.name}"')
 
 
 def _with_inherited_parts(table: TableDescriptor, parent: TableDescriptor, parts: Sequence[tuple[str, str]]) -> TableDescriptor:
     for kind, name in parts:
-        if name not in (inheritable_columns(parent) if kind == "COLUMN" else inheritable_checks(parent)):
+        if kind == "CONSTRAINT" and (found := find_not_null(table, name)) is not None:
+            table = with_not_null(table, found.column.name, is_local=False)
+        elif name not in (inheritable_columns(parent) if kind == "COLUMN" else inheritable_checks(parent)):
             raise UndefinedObjectError(f'relation "{parent.name}" has no {kind.lower()} "{name}" to inherit')
     return _replace(
         table,
@@ -166,8 +170,8 @@ def reaches_children(action: AlterAction, table: TableDescriptor) -> bool:
     match action:
         case AddConstraint(Check(is_no_inherit=False) | Unique(is_key=True)) | AddIndexConstraint(is_primary=True) | Rename(kind="column"):
             return True
-        case DropConstraint() | ValidateConstraint() | Rename(kind="constraint"):
-            return action.name in inheritable_checks(table)
+        case DropConstraint() | ValidateConstraint() | AlterConstraint() | Rename(kind="constraint"):
+            return action.name in inheritable_checks(table) or find_not_null(table, action.name) is not None
         case DropGenerated(kind="expression") | SetColumnStorage(is_compression=False):
             return True
     return isinstance(action, AddColumn | DropColumn | SetType | AllowNan | SetExpression | SetDefault | SetNotNull | SetStatistics)

@@ -17,6 +17,7 @@ from dsdb.sql.bind.definitions.partitions import check_partitioned
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.compatibility import enforces
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, TableDescriptor
+from dsdb.sql.catalog.not_nulls import lacks_not_null
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.core.plan import edit_draft, need_txn_block
@@ -24,6 +25,7 @@ from dsdb.sql.ddl.tables.alter import AlterTablePlan, apply_all
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.constraints import add_primary_key, drop_primary_key
 from dsdb.sql.ddl.tables.dependents import drop_foreign_key, drop_key_users
+from dsdb.sql.ddl.tables.not_nulls import follow_not_nulls, repeated_actions
 from dsdb.sql.errors import InvalidTableDefinitionError, WrongObjectTypeError
 from dsdb.sql.parse.schema.alter_actions import (
     AddColumn,
@@ -97,9 +99,9 @@ async def _without_partitions(
         is_inherited |= isinstance(action, DropGenerated) and action.kind == "expression"
         if is_inherited or (isinstance(action, SetNotNull) and not action.is_required) or after.checks != before.checks:
             raise InvalidTableDefinitionError("this change must be made to the partitions too", hint="Do not specify the ONLY keyword.")
-    required = {column.name for column in after.columns if not column.nullable and not column.hidden}
+    required = {column.name: column for column in after.columns if column.passes_not_null}
     for partition in execution.catalog.partitions(after.table_id):
-        for column in [each for each in partition.columns if each.nullable and each.name in required]:
+        for column in [each for each in partition.columns if each.name in required and lacks_not_null(each, required[each.name])]:
             detail = f'Column "{column.name}" of relation "{partition.name}" is not already NOT NULL.'
             raise InvalidTableDefinitionError("constraint must be added to child tables too", detail=detail)
     indexes = tuple([_replace(index, is_valid=index.is_valid and before.index(index.index_id) is not None) for index in after.indexes])
@@ -169,7 +171,7 @@ async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actio
     # Before the actions, for which these may be in the way.
     dropped = {check.name for check in (before or parent).checks} - {check.name for check in parent.checks}
     alteration.table = _replace(alteration.table, checks=tuple([each for each in alteration.table.checks if each.name not in dropped]))
-    await apply_all(actions, alteration, added)
+    await apply_all(repeated_actions(actions, alteration), alteration, added)
     for column in [each for each in parent.columns if not each.nullable and not each.hidden]:
         if (own := alteration.column(column.name)).nullable:
             alteration.replace_column(own, nullable=False)
@@ -187,6 +189,8 @@ async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actio
     alteration.set_access(triggers=new.triggers)
     if loses_key:
         await drop_primary_key(alteration)
+    if before is not None:
+        follow_not_nulls([before], [parent], alteration)
     if new.partition_key is not None:
         check_partitioned(new)
 

@@ -34,6 +34,7 @@ from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.not_nulls import lacks_not_null
 from dsdb.sql.catalog.partitioning import PartitionOf
 from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.ddl.core.checks import check_changes
@@ -268,7 +269,7 @@ def _check_attachable(parent: TableDescriptor, table: TableDescriptor, catalog: 
             raise DatatypeMismatchError(f'child table "{table.name}" has different type for column "{name}"')
         if column.type != inherited.type:
             raise CollationMismatchError(f'child table "{table.name}" has different collation for column "{name}"')
-        if column.nullable and not inherited.nullable:
+        if lacks_not_null(column, inherited):
             raise DatatypeMismatchError(f'column "{name}" in child table must be marked NOT NULL')
         if (column.generated, column.is_virtual) != (inherited.generated, inherited.is_virtual):
             raise DatatypeMismatchError(f'column "{name}" in child table must have the generation expression of its parent, or none')

@@ -17,8 +17,10 @@ from dsdb.sql.bind.definitions.used_columns import with_renamed_column, with_ren
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.grants.chains import with_new_owner
+from dsdb.sql.catalog.not_nulls import find_not_null, with_not_null
 from dsdb.sql.ddl.core.checks import new_owner_id
 from dsdb.sql.ddl.tables.alteration import Alteration
+from dsdb.sql.ddl.tables.not_nulls import named_not_null, refuse_inherited
 from dsdb.sql.errors import DuplicateColumnError, DuplicateObjectError, DuplicateTableError, UndefinedObjectError
 from dsdb.sql.parse.schema.alter_actions import Rename, SetOwner, SetSchema
 
@@ -63,8 +65,13 @@ def free_hidden_name(alteration: Alteration, name: str) -> None:
 
 def _rename_constraint(action: Rename, alteration: Alteration) -> None:
     table, old, new = alteration.table, action.name, action.new_name
-    if new in constraint_names(table):
+    not_null = named_not_null(old, alteration)
+    if new in constraint_names(table) or (not_null and find_not_null(table, new)):
         raise DuplicateObjectError(f'constraint "{new}" for relation "{table.name}" already exists')
+    if not_null is not None:
+        refuse_inherited(not_null, alteration, "rename")
+        alteration.table = with_not_null(table, not_null.column.name, name=new)
+        return
     if old not in constraint_names(table):
         raise UndefinedObjectError(f'constraint "{old}" for table "{table.name}" does not exist')
     if any(index.name == old for index in (table.primary, *table.indexes)):

@@ -94,7 +94,9 @@ def _for_old_rows(table: TableDescriptor, alteration: Alteration, assigned: Set[
     keys = [key if key in alteration.first.foreign_keys else _replace(key, is_deferrable=False) for key in table.foreign_keys]
     return _replace(
         table,
-        columns=tuple([_replace(column, default=was.default, identity=was.identity) for column, was in zip(table.columns, first)]),
+        columns=tuple(
+            [_replace(column, default=was.default, identity=was.identity, not_null=None) for column, was in zip(table.columns, first)]
+        ),
         checks=tuple([check for check in table.checks if check.is_valid and check not in passed]),
         foreign_keys=tuple([key for key in keys if key.is_valid]),
         key_firing=Firing.ALWAYS,

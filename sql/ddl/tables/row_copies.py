@@ -110,6 +110,7 @@ class _FieldRemoval:
         columns = [ResultColumn(each.name, each.type) for each in table.columns]
         # Equal values stay equal, so foreign keys still hold.  Their parents may not have been copied yet.
         unchecked = _replace(table, checks=tuple([check for check in table.checks if check.is_valid]), foreign_keys=())
+        unchecked = _replace(unchecked, columns=tuple([_replace(each, not_null=None) for each in table.columns]))
         load = Load(WriteTarget(unchecked, binder.database.name), binder, range(len(columns)), ())
         with execution.services.duckdb.spool().part(schema := arrow_schema(columns)) as part:
             async for page in stored_pages(rows.span.start, lambda: execution.txn):

@@ -9,7 +9,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.bind.definitions.row_ttl import divide_options, with_ttl, without_ttl
-from dsdb.sql.bind.definitions.tables import checked_compression
+from dsdb.sql.bind.definitions.tables import checked_compression, checked_storage
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import method_of
 from dsdb.sql.catalog.options.storage_parameters import OF_COLUMNS, OF_INDEXES, OF_TABLES, Known, with_parameters, without_parameters
@@ -31,7 +31,6 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetStatistics,
 )
 from dsdb.sql.session.state.result import Notice
-from dsdb.sql.types.type_ids import entry_of
 
 STATISTICS_TARGET_MAX = 10_000
 _replace = msgspec.structs.replace
@@ -121,12 +120,8 @@ def set_column_storage(action: SetColumnStorage, alteration: Alteration) -> None
     column = alteration.column(action.column)
     if action.is_compression:
         alteration.replace_column(column, compression=checked_compression(action.name, column.type))
-        return
-    if action.name not in ("plain", "main", "external", "extended"):
-        raise InvalidParameterError(f'invalid storage type "{action.name}"')
-    if action.name != "plain" and column.type.element is None and entry_of(column.type).storage == "p":
-        raise FeatureNotSupportedError(f"column data type {column.type.general_name} can only have storage PLAIN")
-    alteration.replace_column(column, storage=action.name)
+    else:
+        alteration.replace_column(column, storage=checked_storage(action.name, column.type))
 
 
 def set_logged(action: SetLogged, alteration: Alteration) -> None:

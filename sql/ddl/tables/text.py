@@ -26,9 +26,10 @@ from dsdb.sql.bind.definitions.deparse.constraint_text import (
 from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
 from dsdb.sql.bind.definitions.sequences import options_text
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of
+from dsdb.sql.catalog.not_nulls import NotNullConstraint, inherited_count, not_nulls
 from dsdb.sql.catalog.options.operator_classes import method_of
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.options.tablespaces import tablespace_of
@@ -54,7 +55,8 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
     if table.query is not None:
         first = create_view_text(table, catalog)
     else:
-        lines = [_column_text(table, column, catalog) for column in table.columns if not column.hidden]
+        required = not_nulls(table)
+        lines = [_column_text(table, column, required.get(column.name), catalog) for column in table.columns if not column.hidden]
         lines += [
             f"CONSTRAINT {quoted_name(found.name)} {found.definition}{found.storage}"
             for found in constraints_of(table, catalog)
@@ -92,7 +94,11 @@ def inherit_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
         columns, checks = inheritable_columns(parent), inheritable_checks(parent)
         parts = [quoted_name(each.name) for each in table.columns if not each.is_local and each.name in columns]
         parts += [f"CONSTRAINT {quoted_name(each.name)}" for each in table.checks if not each.is_local and each.name in checks]
+        shared = [each for name, each in not_nulls(table).items() if inherited_count(name, [parent])]
+        parts += [f"CONSTRAINT {quoted_name(each.name)}" for each in shared if each.stored.is_local is False and each.column.is_local]
         yield f"ALTER TABLE {relation_name(table, catalog)} INHERIT {relation_name(parent, catalog)} ({', '.join(parts)})"
+        for own in [each for each in shared if each.stored.is_local and not each.column.is_local]:
+            yield f"ALTER TABLE ONLY {relation_name(table, catalog)} ADD {own.definition}{' NOT VALID' * (not own.is_valid)}"
 
 
 def partial_index_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
@@ -176,17 +182,21 @@ def comment_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
         found.append((f"INDEX {place}{own}" if is_index else f"CONSTRAINT {own} ON {name}", index.comment))
         found.append((f"INDEX {place}{own}", index.index_comment))
     found += [(f"CONSTRAINT {quoted_name(each.name)} ON {name}", each.comment) for each in table.row_constraints]
+    found += [(f"CONSTRAINT {quoted_name(each.name)} ON {name}", each.stored.comment) for each in not_nulls(table).values()]
     yield from (f"COMMENT ON {what} IS {quoted_text(text)}" for what, text in found if text is not None)
 
 
-def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> str:
+def _column_text(table: TableDescriptor, column: ColumnDescriptor, not_null: NotNullConstraint | None, catalog: Catalog) -> str:
     sequence = declared_sequence(table, column, catalog)
     is_serial = sequence is not None and column.identity is not None and column.identity.is_default
     words = [quoted_name(column.name), SERIALS[column.type.name] if is_serial else type_name(column.type, catalog)]
     display = display_for_dumps(catalog, table)
     words[-1] += display.names.collate_clause(column.type) + " ALLOW NAN" * (without_nan(column.type) != column.type)
-    if not column.nullable:
-        words.append("NOT NULL")
+    if not_null is not None and not_null.is_valid:
+        # A load would not generate a name that another table has.
+        words.append(
+            not_null.clause(is_named=bool(not_null.stored.name or catalog.tables_with_constraint(schema_of(table), not_null.name)))
+        )
     default = display.default(column, table)
     if sequence is not None and not is_serial:
         always = column.identity is not None and column.identity.always

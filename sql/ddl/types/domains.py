@@ -17,13 +17,13 @@ from typing import Self
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.domains import changed_domain, create_domain_text, new_domain, unchecked_constraint_texts
+from dsdb.sql.bind.definitions.domains import changed_domain, create_domain_text, means_not_null, new_domain, unchecked_constraint_texts
 from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import domain_check_oids
+from dsdb.sql.catalog.object_ids import domain_check_oids, not_null_oid
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
@@ -79,6 +79,8 @@ class Domain(MemberType[DomainDescriptor]):
         yield from super().comment_statements()
         for oid, check in domain_check_oids(self.desc):
             yield from DomainConstraint(self, oid, check).comment_statements()
+        if (not_null := self.desc.not_null) is not None:
+            yield from DomainConstraint(self, not_null_oid(self.desc.type_id), not_null).comment_statements()
 
     def needs(self) -> Iterator[Dependency]:
         """Yield its schema, its base and what its default names.  It outlives what its constraints name."""
@@ -169,7 +171,12 @@ class DomainPlan(DdlPlan):
         old = find_domain(self._statement.name, binder.names)
         binder.access.check_schema(old)
         binder.access.check_owner(old)
-        if isinstance(action, ChangeCheck) and action.if_exists and old.check(action.name) is None:
+        if (
+            isinstance(action, ChangeCheck)
+            and action.if_exists
+            and old.check(action.name) is None
+            and not means_not_null(action, old, binder)
+        ):
             return (Notice(f'constraint "{action.name}" of domain "{".".join(self._statement.name)}" does not exist, skipping'),)
         new = changed_domain(old, action, binder)
         if _may_validate(action) and (_newly_valid(old, new) or new.is_required > old.is_required):
@@ -193,7 +200,7 @@ def find_domain(name: TableName, names: Names) -> DomainDescriptor:
 def _may_validate(action: object) -> bool:
     if isinstance(action, ChangeCheck):
         return "is_valid" in (action.fields or ())
-    return action == SetRequired(True) or (isinstance(action, AddCheck) and action.is_valid)
+    return (isinstance(action, SetRequired) and action.is_required) or (isinstance(action, AddCheck) and action.is_valid)
 
 
 def _newly_valid(old: DomainDescriptor, new: DomainDescriptor) -> DomainCheck | None:

@@ -7,7 +7,7 @@ from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.parse.cursor import TableName
-from dsdb.sql.parse.schema.constraints import Constraint
+from dsdb.sql.parse.schema.constraints import Constraint, Timing
 from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.parse.schema.tables import ColumnDefinition
@@ -72,10 +72,14 @@ class SetDefault(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SetNotNull(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column SET | DROP NOT NULL."""
+    """ALTER COLUMN column SET | DROP NOT NULL, or if is_constraint ADD [CONSTRAINT name] NOT NULL column [NO INHERIT] [NOT VALID]."""
 
     column: str
     is_required: bool
+    is_constraint: bool = False
+    name: str = ""
+    is_no_inherit: bool = False
+    is_valid: bool = True
 
 
 class SetType(msgspec.Struct, frozen=True, kw_only=True):
@@ -138,11 +142,12 @@ class SetOwner(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlterConstraint(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER CONSTRAINT name [[NOT] DEFERRABLE] [INITIALLY DEFERRED | IMMEDIATE]."""
+    """ALTER CONSTRAINT name [[NOT] DEFERRABLE] [INITIALLY DEFERRED | IMMEDIATE] [[NOT] ENFORCED] [[NO] INHERIT].  None: it stays."""
 
     name: str
-    is_deferrable: bool
-    is_deferred: bool
+    timing: Timing | None = None
+    is_enforced: bool | None = None
+    is_inheritable: bool | None = None
 
 
 class SetParent(msgspec.Struct, frozen=True, kw_only=True):

@@ -45,7 +45,16 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetType,
     ValidateConstraint,
 )
-from dsdb.sql.parse.schema.constraints import DEFERRABLE, is_constraint, take_constraint, take_constraint_name, take_marks, timing_of
+from dsdb.sql.parse.schema.constraints import (
+    DEFERRABLE,
+    ENFORCED,
+    NOT_ENFORCED,
+    is_constraint,
+    take_constraint,
+    take_constraint_name,
+    take_marks,
+    timing_of,
+)
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.schema.partitions import BoundClause, take_bound
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, take_always, take_identity, take_identity_changes, take_sequence_options
@@ -136,8 +145,7 @@ def _action(parser: Parser, kind: str) -> AlterAction:
         if parser.take("VALIDATE", "CONSTRAINT"):
             return ValidateConstraint(name=parser.word())
         if parser.take("ALTER", "CONSTRAINT"):
-            name, timing = parser.word(), timing_of(take_marks(parser, "FOREIGN KEY", DEFERRABLE))
-            return AlterConstraint(name=name, is_deferrable=timing.is_deferrable, is_deferred=timing.is_deferred)
+            return _alter_constraint(parser)
         if parser.take("NO", "INHERIT"):
             return SetParent(parent=parser.name(), is_added=False)
         if parser.take("INHERIT"):
@@ -151,10 +159,20 @@ def _action(parser: Parser, kind: str) -> AlterAction:
         parser.take("COLUMN")
         number = take_signed(parser)
         parser.expect("SET", "STATISTICS")
-        return SetIndexStatistics(number=number, target=take_signed(parser))
+        return SetIndexStatistics(number=number, target=-1 if parser.take("DEFAULT") else take_signed(parser))
     if (storage := _parameters(parser, None) if kind == "VIEW" else _storage(parser)) is not None:
         return storage
     raise _unknown_action(parser, kind)
+
+
+def _alter_constraint(parser: Parser) -> AlterConstraint:
+    name = parser.word()
+    if (is_inheritable := parser.take("INHERIT")) or parser.take("NO", "INHERIT"):
+        return AlterConstraint(name=name, is_inheritable=is_inheritable)
+    marks = take_marks(parser, "FOREIGN KEY", DEFERRABLE, ENFORCED, NOT_ENFORCED)
+    if marks.isdisjoint((ENFORCED, NOT_ENFORCED)):
+        return AlterConstraint(name=name, timing=timing_of(marks))
+    return AlterConstraint(name=name, timing=timing_of(marks) if len(marks) > 1 else None, is_enforced=ENFORCED in marks)
 
 
 def _inherited_parts(parser: Parser) -> tuple[tuple[str, str], ...]:
@@ -176,8 +194,15 @@ def _add(parser: Parser) -> AddColumn | AddConstraint | AddIndexConstraint | Set
         return AddColumn(if_not_exists=parser.take("IF", "NOT", "EXISTS"), definition=take_column_definition(parser))
     name, is_primary = take_constraint_name(parser), parser.take("PRIMARY", "KEY", "USING", "INDEX")
     if not is_primary and not parser.take("UNIQUE", "USING", "INDEX"):
-        if not_null := take_not_null(parser):
-            return SetNotNull(column=not_null.column.name, is_required=True)
+        if new := take_not_null(parser, name):
+            return SetNotNull(
+                column=new.column.name,
+                is_required=True,
+                is_constraint=True,
+                name=new.name,
+                is_no_inherit=new.is_no_inherit,
+                is_valid=new.is_valid,
+            )
         return AddConstraint(take_constraint(parser, name))
     index = parser.word(NO_NAME)
     if DEFERRABLE in take_marks(parser, "PRIMARY KEY" if is_primary else "UNIQUE", DEFERRABLE):
@@ -222,7 +247,8 @@ def _storage(parser: Parser) -> AlterAction | None:
         return SetReplicaIdentity(kind="i", index=parser.word())
     if tablespace := take_tablespace(parser, "SET"):
         return SetTablespace(name=tablespace)
-    if take_access_method(parser, "SET", "ACCESS", "METHOD") or parser.take("SET", "WITHOUT", "OIDS"):
+    is_default = parser.take("SET", "ACCESS", "METHOD", "DEFAULT")
+    if is_default or take_access_method(parser, "SET", "ACCESS", "METHOD") or parser.take("SET", "WITHOUT", "OIDS"):
         return KeepAsItIs()
     return None
 
@@ -249,7 +275,7 @@ def _alter_column(parser: Parser, column: str) -> AlterAction:
     if parser.take("DROP"):
         return DropGenerated(column=column, kind=parser.expect_one("IDENTITY", "EXPRESSION").lower(), if_exists=parser.take("IF", "EXISTS"))
     if parser.take("SET", "STATISTICS"):
-        return SetStatistics(column=column, target=take_signed(parser))
+        return SetStatistics(column=column, target=-1 if parser.take("DEFAULT") else take_signed(parser))
     if (is_compression := parser.take("SET", "COMPRESSION")) or parser.take("SET", "STORAGE"):
         return SetColumnStorage(column=column, name=parser.word(), is_compression=is_compression)
     if (parameters := _parameters(parser, column)) is not None:

@@ -26,6 +26,7 @@ from dsdb.sql.parse.schema.storage import StorageParameter, take_tablespace, tak
 from dsdb.sql.text.keywords import word_set
 
 NOT_VALID, NO_INHERIT, DEFERRABLE = "NOT VALID", "NO INHERIT", "DEFERRABLE"
+ENFORCED, NOT_ENFORCED = "ENFORCED", "NOT ENFORCED"
 _NO_CONSTRAINT = word_set("CHECK CONSTRAINT DEFAULT NOT NULL SELECT UNIQUE")
 """Lenient: all other reserved words may name a constraint.  With these, the name was forgotten."""
 _DEFERRED = "INITIALLY DEFERRED"
@@ -54,12 +55,13 @@ class Unique(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True):
-    """CHECK (condition) [NO INHERIT] [NOT VALID]."""
+    """CHECK (condition) [NO INHERIT] [NOT VALID] [[NOT] ENFORCED]."""
 
     name: str | None
     condition: exp.Expr
     is_valid: bool
     is_no_inherit: bool = False
+    is_enforced: bool = True
 
 
 class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,6 +79,7 @@ class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
     on_update: ForeignKeyAction
     timing: Timing
     is_valid: bool
+    is_enforced: bool = True
 
 
 class Exclusion(msgspec.Struct, frozen=True, kw_only=True):
@@ -110,10 +113,17 @@ def take_constraint(parser: Parser, name: str | None, column: ColumnName | None 
     """Take a constraint after its name.  column: the one in whose definition it stands."""
     if parser.take("CHECK"):
         condition = parser.wrapped(parser.scalar)
-        if column is not None:
-            return Check(name=name, condition=condition, is_valid=True, is_no_inherit=parser.take("NO", "INHERIT"))
-        marks = take_marks(parser, "CHECK", NOT_VALID, NO_INHERIT)
-        return Check(name=name, condition=condition, is_valid=NOT_VALID not in marks, is_no_inherit=NO_INHERIT in marks)
+        if column is None:
+            marks = take_marks(parser, "CHECK", NOT_VALID, NO_INHERIT, ENFORCED, NOT_ENFORCED)
+        else:
+            marks = _take_column_marks(parser, NO_INHERIT, ENFORCED, NOT_ENFORCED)
+        return Check(
+            name=name,
+            condition=condition,
+            is_valid=NOT_VALID not in marks,
+            is_no_inherit=NO_INHERIT in marks,
+            is_enforced=NOT_ENFORCED not in marks,
+        )
     if parser.peek() in ("UNIQUE", "PRIMARY"):
         return _unique(parser, name, column)
     if column is None and parser.peek() == "EXCLUDE":
@@ -133,7 +143,9 @@ def _unique(parser: Parser, name: str | None, column: ColumnName | None) -> Uniq
     method = take_hash(parser) if is_key and not parser.take("USING", "BTREE") else ""
     parameters = take_with(parser)
     tablespace = take_tablespace(parser, "USING", "INDEX")
-    marks = take_marks(parser, "PRIMARY KEY" if is_key else "UNIQUE", DEFERRABLE) if column is None else _take_column_marks(parser)
+    marks = (
+        take_marks(parser, "PRIMARY KEY" if is_key else "UNIQUE", DEFERRABLE) if column is None else _take_column_marks(parser, *_TIMINGS)
+    )
     return Unique(
         name=name,
         is_key=is_key,
@@ -157,7 +169,10 @@ def _foreign_key(parser: Parser, name: str | None, column: ColumnName | None) ->
     match, on_delete, on_update, delete_columns, marks = "", None, None, tuple[str, ...](), set[str]()
     # Lenient: the clauses may come in any order.
     while True:
-        marks = marks or (take_marks(parser, "FOREIGN KEY", DEFERRABLE, NOT_VALID) if column is None else _take_column_marks(parser))
+        if column is None:
+            marks = marks or take_marks(parser, "FOREIGN KEY", DEFERRABLE, NOT_VALID, ENFORCED, NOT_ENFORCED)
+        else:
+            marks = marks or _take_column_marks(parser, *_TIMINGS, ENFORCED, NOT_ENFORCED)
         if not match and parser.take("MATCH"):
             if (match := parser.expect_one("FULL", "PARTIAL", "SIMPLE")) == "PARTIAL":
                 raise FeatureNotSupportedError("MATCH PARTIAL is not supported for foreign keys")
@@ -181,6 +196,7 @@ def _foreign_key(parser: Parser, name: str | None, column: ColumnName | None) ->
         on_update=on_update or ForeignKeyAction.NO_ACTION,
         timing=timing_of(marks),
         is_valid=NOT_VALID not in marks,
+        is_enforced=NOT_ENFORCED not in marks,
     )
 
 
@@ -221,23 +237,25 @@ def _exclusion(parser: Parser, name: str | None) -> Exclusion:
 
 
 def take_marks(parser: Parser, kind: str, *allowed: str) -> set[str]:
-    """Take [NOT] DEFERRABLE, INITIALLY …, NOT VALID and NO INHERIT in any order.  Raises FeatureNotSupportedError for one not allowed."""
+    """Take marks such as DEFERRABLE and NOT VALID, in any order.  Raises FeatureNotSupportedError for one not allowed."""
     marks = set[str]()
-    while mark := next((each for each in (*_TIMINGS, NOT_VALID, NO_INHERIT) if parser.take(*each.split())), None):
+    while mark := next((each for each in (*_TIMINGS, NOT_VALID, NO_INHERIT, ENFORCED, NOT_ENFORCED) if parser.take(*each.split())), None):
         marks.add(mark)
     if timing_of(marks).is_deferrable:
         marks.add(DEFERRABLE)
-    for mark in (DEFERRABLE, NOT_VALID, NO_INHERIT):
+    for mark in (DEFERRABLE, NOT_VALID, NO_INHERIT, ENFORCED, NOT_ENFORCED):
         if mark in marks and mark not in allowed:
             raise FeatureNotSupportedError(f"{kind} constraints cannot be marked {mark}")
     return marks
 
 
-def _take_column_marks(parser: Parser) -> set[str]:
-    """A column's constraint has only the marks of its timing, and each once."""
+def _take_column_marks(parser: Parser, *allowed: str) -> set[str]:
+    """A column's constraint has fewer marks, and each once."""
     marks = set[str]()
-    while mark := next((each for each in _TIMINGS if each not in marks and parser.take(*each.split())), None):
+    while mark := next((each for each in allowed if each not in marks and parser.take(*each.split())), None):
         marks.add(mark)
+    if marks >= {ENFORCED, NOT_ENFORCED}:
+        raise SqlSyntaxError("multiple ENFORCED/NOT ENFORCED clauses not allowed")
     return marks
 
 
@@ -245,6 +263,6 @@ def timing_of(marks: set[str]) -> Timing:
     """Return when a constraint with some marks is checked.  Raises SqlSyntaxError."""
     if marks >= {_DEFERRED, "NOT DEFERRABLE"}:
         raise SqlSyntaxError("constraint declared INITIALLY DEFERRED must be DEFERRABLE")
-    if marks >= {DEFERRABLE, "NOT DEFERRABLE"} or marks >= {_DEFERRED, "INITIALLY IMMEDIATE"}:
+    if marks >= {DEFERRABLE, "NOT DEFERRABLE"} or marks >= {_DEFERRED, "INITIALLY IMMEDIATE"} or marks >= {ENFORCED, NOT_ENFORCED}:
         raise SqlSyntaxError("conflicting constraint properties")
     return Timing(DEFERRABLE in marks or _DEFERRED in marks, _DEFERRED in marks)

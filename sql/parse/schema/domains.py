@@ -2,7 +2,7 @@
 
 CREATE DOMAIN name [AS] type [COLLATE c] [DEFAULT expression] [[CONSTRAINT name] {NOT NULL | NULL | CHECK (expression)}]…
 ALTER DOMAIN name {SET DEFAULT expression | DROP DEFAULT | SET NOT NULL | DROP NOT NULL}
-ALTER DOMAIN name ADD [CONSTRAINT name] CHECK (expression) [NOT VALID]
+ALTER DOMAIN name ADD [CONSTRAINT name] {NOT NULL | CHECK (expression) [NOT VALID]}
 ALTER DOMAIN name {DROP CONSTRAINT [IF EXISTS] name | RENAME CONSTRAINT name TO name | VALIDATE CONSTRAINT name}
 COMMENT ON CONSTRAINT name ON DOMAIN name IS …
 """
@@ -30,9 +30,10 @@ class SetDefault(msgspec.Struct, frozen=True):
 
 
 class SetRequired(msgspec.Struct, frozen=True):
-    """NOT NULL or NULL."""
+    """[CONSTRAINT name] NOT NULL, or NULL."""
 
     is_required: bool
+    name: str | None = None
 
 
 class AddCheck(msgspec.Struct, frozen=True):
@@ -79,13 +80,13 @@ def parse_create_domain(parser: Parser) -> DomainStatement:
         if parser.take("DEFAULT"):
             actions.append(SetDefault(parser.restricted_scalar()))
         elif (is_required := parser.take("NOT", "NULL")) or parser.take("NULL"):
-            actions.append(SetRequired(is_required))
+            actions.append(SetRequired(is_required, constraint))
         else:
             actions.append(AddCheck(constraint, _take_check(parser)))
         collation = collation or take_collation(parser)
     if sum(isinstance(action, SetDefault) for action in actions) > 1:
         raise SqlSyntaxError("multiple default expressions")
-    if SetRequired(True) in actions and SetRequired(False) in actions:
+    if len({action.is_required for action in actions if isinstance(action, SetRequired)}) > 1:
         raise SqlSyntaxError("conflicting NULL/NOT NULL constraints")
     return DomainStatement(command="CREATE DOMAIN", name=name, actions=tuple(actions), base=base, collation=collation)
 
@@ -103,7 +104,11 @@ def _take_action(parser: Parser) -> DomainAction:
     if (is_required := parser.take("SET", "NOT", "NULL")) or parser.take("DROP", "NOT", "NULL"):
         return SetRequired(is_required)
     if parser.take("ADD"):
-        return AddCheck(take_constraint_name(parser), _take_check(parser), NOT_VALID not in take_marks(parser, "CHECK", NOT_VALID))
+        new_name = take_constraint_name(parser)
+        if parser.take("NOT", "NULL"):
+            take_marks(parser, "NOT NULL")
+            return SetRequired(True, new_name)
+        return AddCheck(new_name, _take_check(parser), NOT_VALID not in take_marks(parser, "CHECK", NOT_VALID))
     if parser.take("DROP", "CONSTRAINT"):
         if_exists, name = parser.take("IF", "EXISTS"), parser.word(NO_NAME)
         take_cascade(parser)

@@ -16,7 +16,15 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionErro
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_relation, take_text
-from dsdb.sql.parse.schema.constraints import Constraint, is_constraint, take_constraint, take_constraint_name, take_marks
+from dsdb.sql.parse.schema.constraints import (
+    NO_INHERIT,
+    NOT_VALID,
+    Constraint,
+    is_constraint,
+    take_constraint,
+    take_constraint_name,
+    take_marks,
+)
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.partitions import BoundClause, PartitionBy, take_bound, take_partition_by
 from dsdb.sql.parse.schema.sequences import SequenceOptions, take_always, take_identity
@@ -30,9 +38,16 @@ _ON_COMMIT = {"PRESERVE": "", "DELETE": "delete rows", "DROP": "drop"}
 
 
 class Nullable(msgspec.Struct, frozen=True):
-    """NULL or NOT NULL."""
+    """NULL."""
 
-    is_nullable: bool
+
+class NotNull(msgspec.Struct, frozen=True):
+    """[CONSTRAINT name] NOT NULL [column] [NO INHERIT] [NOT VALID].  name: "" for a generated one."""
+
+    column: ColumnName
+    name: str
+    is_no_inherit: bool
+    is_valid: bool = True
 
 
 class Default(msgspec.Struct, frozen=True):
@@ -55,15 +70,16 @@ class Identity(msgspec.Struct, frozen=True):
     options: SequenceOptions
 
 
-ColumnClause: TypeAlias = Nullable | Default | Generated | Identity | Constraint
+ColumnClause: TypeAlias = Nullable | NotNull | Default | Generated | Identity | Constraint
 
 
 class ColumnDefinition(msgspec.Struct, frozen=True, kw_only=True):
-    """name type [ALLOW NAN] [COMPRESSION method] [COLLATE collation] clauses.  position: of the name."""
+    """name type [ALLOW NAN] [STORAGE mode] [COMPRESSION method] [COLLATE collation] clauses.  position: of the name."""
 
     name: str
     type: exp.DataType
     position: int | None = None
+    storage: str | None = None
     compression: str | None = None
     collation: TableName | None = None
     clauses: tuple[ColumnClause, ...] = ()
@@ -76,12 +92,6 @@ class Like(msgspec.Struct, frozen=True, kw_only=True):
     table: TableName
     position: int
     options: frozenset[str]
-
-
-class NotNull(msgspec.Struct, frozen=True):
-    """[CONSTRAINT name] NOT NULL column, as PostgreSQL 18 dumps it for an inherited column.  The name is not kept."""
-
-    column: ColumnName
 
 
 TableElement: TypeAlias = ColumnDefinition | Constraint | NotNull
@@ -212,16 +222,16 @@ def take_element(parser: Parser) -> TableElement:
     if not is_constraint(parser):
         return take_column_definition(parser)
     name = take_constraint_name(parser)
-    return take_not_null(parser) or take_constraint(parser, name)
+    return take_not_null(parser, name) or take_constraint(parser, name)
 
 
-def take_not_null(parser: Parser) -> NotNull | None:
+def take_not_null(parser: Parser, name: str | None) -> NotNull | None:
     """Take `NOT NULL column`, if it follows."""
     if not parser.take("NOT", "NULL"):
         return None
     column = ColumnName(position=parser.position(), name=parser.word(NO_NAME))
-    take_marks(parser, "NOT NULL")
-    return NotNull(column)
+    marks = take_marks(parser, "NOT NULL", NO_INHERIT, NOT_VALID)
+    return NotNull(column, name or "", NO_INHERIT in marks, NOT_VALID not in marks)
 
 
 def take_column_definition(parser: Parser) -> ColumnDefinition:
@@ -232,6 +242,7 @@ def take_column_definition(parser: Parser) -> ColumnDefinition:
         parser.index = begin
         raise parser.error()
     allows_nan = parser.take("ALLOW", "NAN")
+    storage = parser.word() if parser.take("STORAGE") else None
     compression = parser.word() if parser.take("COMPRESSION") else None
     collation, clauses = take_collation(parser), list[ColumnClause]()
     while parser.peek() not in (",", ")", ""):
@@ -241,6 +252,7 @@ def take_column_definition(parser: Parser) -> ColumnDefinition:
         name=name,
         type=type_,
         position=position,
+        storage=storage,
         compression=compression,
         collation=collation,
         clauses=tuple(clauses),
@@ -252,9 +264,9 @@ def _column_clause(parser: Parser, column: ColumnName) -> ColumnClause:
     name = take_constraint_name(parser)
     if parser.take("NOT"):
         parser.expect("NULL")
-        return Nullable(False)
+        return NotNull(column, name or "", parser.take("NO", "INHERIT"))
     if parser.take("NULL"):
-        return Nullable(True)
+        return Nullable()
     if parser.take("DEFAULT"):
         return Default(parser.restricted_scalar())
     if parser.take("AS"):  # lenient

@@ -18,6 +18,7 @@ from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, 
 from dsdb.sql.catalog.object_ids import rule_oid, table_rule_oid
 from dsdb.sql.ddl.tables.rules import rule_text
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Index, full_name, relation_oid, short_name
+from dsdb.sql.pg_catalog.postgres.not_null_rows import not_null_by_oid
 from dsdb.sql.pg_catalog.postgres.relation_view_rows import index_definition
 from dsdb.sql.pg_catalog.postgres.trigger_rows import constraint_definition
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_check_definition
@@ -36,6 +37,8 @@ def get_constraintdef(view: CatalogView, oid: int, is_pretty: bool = False) -> s
     found = view.row_constraint(oid)
     if found is not None:
         return _row_constraint(view, *found, is_pretty)
+    if (not_null := not_null_by_oid(view, oid)) is not None:
+        return not_null.definition
     index = view.index(oid)
     if index is None or not index.is_constraint:
         return constraint_definition(view, oid) or domain_check_definition(view, oid, is_pretty=is_pretty)
@@ -88,7 +91,7 @@ def _key_constraint(view: CatalogView, found: Index, is_pretty: bool = False) ->
 
 def _row_constraint(view: CatalogView, table: TableDescriptor, found: CheckDescriptor | ForeignKeyDescriptor, is_pretty: bool) -> str:
     """Return the definition of a CHECK constraint or a foreign key."""
-    ending = "" if found.is_valid else " NOT VALID"
+    ending = "" if found.is_valid or not found.is_enforced else " NOT VALID"
     if isinstance(found, CheckDescriptor):
         return check_text(table, found, view.display(is_pretty=is_pretty)) + ending
     parent = table if found.parent_id == table.table_id else view.catalog.table_by_id(found.parent_id)

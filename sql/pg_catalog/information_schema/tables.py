@@ -2,7 +2,7 @@
 
 Invariants:
 - Rows are in the order of the catalogue, which depends on names only.
-- NOT NULL is a property of columns.  Unlike PostgreSQL, no CHECK constraint stands for it.
+- A CHECK constraint stands for a NOT NULL only in sessions as PostgreSQL 18.
 - The relations of `pg_catalog` and `information_schema` are listed as views, as in pg_class.  Those of `system` are not listed, because
   clients take every other schema for a user's.
 
@@ -18,7 +18,7 @@ from dsdb.sql.bind.writes.updatable_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
-from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import TRUNCATE, replaces_writes
 from dsdb.sql.catalog.descriptors import (
@@ -44,6 +44,7 @@ from dsdb.sql.ddl.tables.triggers import action_text
 from dsdb.sql.pg_catalog.catalog_view import CatalogView
 from dsdb.sql.pg_catalog.information_schema.database import VisibleDatabase, specific_name, type_names, yes_or_no
 from dsdb.sql.pg_catalog.information_schema.rights import RIGHTS_TABLES
+from dsdb.sql.pg_catalog.postgres.not_null_rows import shown_not_nulls
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.collation import DEFAULT_NAME, built_in_collations
 from dsdb.sql.types.sql_type import TEXT, SqlType
@@ -135,7 +136,7 @@ def _columns(database: VisibleDatabase) -> Iterator[Row]:
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             domain = next(iter(domains_of(column.type, database.catalog)), None)
             data_type, place, short = type_names(database, column.type if domain is None else domain.base)
-            is_nullable = column.nullable and (domain is None or not domain.is_required)
+            is_nullable = not column.is_required and (domain is None or not domain.is_required)
             generated = None if column.generated is None else database.display.expression(column.generated, table)
             yield (
                 *(*database.place(table), column.name, position, _default(column, table, database), yes_or_no(is_nullable)),
@@ -181,8 +182,12 @@ def _collations(database: VisibleDatabase) -> Iterator[Row]:
 
 def _domain_constraints(database: VisibleDatabase) -> Iterator[Row]:
     for domain in _listed_domains(database):
-        for check in domain.checks:
+        for check in (*domain.checks, *_domain_not_null(database, domain)):
             yield (*_domain_place(database, domain, check.name), *_domain_place(database, domain), "NO", "NO")
+
+
+def _domain_not_null(database: VisibleDatabase, domain: DomainDescriptor) -> list[DomainCheck]:
+    return [domain.not_null] if database.view.postgres.names_not_null and domain.not_null is not None else []
 
 
 def _domain_types(database: VisibleDatabase) -> Iterator[Row]:
@@ -302,11 +307,13 @@ def _table_constraints(database: VisibleDatabase) -> Iterator[Row]:
         found = [(index.name, "PRIMARY KEY" if index is table.declared_key else "UNIQUE", index, None) for index in _unique_keys(table)]
         found += [(check.name, "CHECK", None, None) for check in _checks(table)]
         found += [(key.name, "FOREIGN KEY", None, key) for key in table.foreign_keys]
+        found += [(each.name, "CHECK", None, None) for each in shown_not_nulls(database.view, table)]
+        ignored = {each.name for each in table.row_constraints if not each.is_enforced}
         for name, kind, index, key in found:
             timed = key or index
             deferred = (yes_or_no(timed is not None and timed.is_deferrable), yes_or_no(timed is not None and timed.is_deferred))
             distinct = yes_or_no(index.nulls_distinct) if index is not None and kind == "UNIQUE" else None
-            yield (*database.of_table(table, name), *database.place(table), kind, *deferred, "YES", distinct)
+            yield (*database.of_table(table, name), *database.place(table), kind, *deferred, yes_or_no(name not in ignored), distinct)
 
 
 def _checks(table: TableDescriptor) -> list[CheckDescriptor]:
@@ -357,6 +364,8 @@ def _constraint_column_usage(database: VisibleDatabase) -> Iterator[Row]:
         for index in _unique_keys(table):
             for name in _in_order(table, [part.column_id for part in index.columns]):
                 yield (*database.place(table), name, *database.of_table(table, index.name))
+        for each in shown_not_nulls(database.view, table):
+            yield (*database.place(table), each.column.name, *database.of_table(table, each.name))
         for check in _checks(table):
             used = columns_in(check.expression)
             for name in [column.name for column in table.columns if column.name in used]:
@@ -406,7 +415,11 @@ def _check_constraints(database: VisibleDatabase) -> Iterator[Row]:
     for domain in _listed_domains(database):
         for each in domain.checks:
             yield (*_domain_place(database, domain, each.name), check_text(domain, each, database.display).removeprefix("CHECK "))
+        for each in _domain_not_null(database, domain):
+            yield (*_domain_place(database, domain, each.name), each.expression)
     for table in database.tables:
+        for found in shown_not_nulls(database.view, table):
+            yield (*database.of_table(table, found.name), f"{found.column.name} IS NOT NULL")
         for check in _checks(table):
             clause = database.display.expression(check.expression, table)
             yield (*database.of_table(table, check.name), f"({clause}){'' if check.is_valid else ' NOT VALID'}")

@@ -9,6 +9,7 @@ from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oid
 from dsdb.sql.catalog.options.tablespaces import users_tablespaces
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Rows, composites, find_composite, relation_oid
+from dsdb.sql.pg_catalog.postgres.not_null_rows import listed_not_nulls, not_null_by_oid
 from dsdb.sql.pg_catalog.postgres.relation_rows import PG_CLASS, PG_CONSTRAINT
 
 _Comments: TypeAlias = Mapping[str, Callable[[CatalogView], Iterable[tuple[int, str | None]]]]
@@ -48,6 +49,8 @@ def description_rows(view: CatalogView) -> Rows:
             yield from row(oid, PG_CLASS, number, column.comment)
         for part, each in row_constraint_oids(table):
             yield from row(part, PG_CONSTRAINT, 0, each.comment)
+    for not_null in listed_not_nulls(view):
+        yield from row(not_null.oid, PG_CONSTRAINT, 0, not_null.comment)
     for composite in composites(view):
         for name, text in composite.comments:
             yield from row(object_oid(composite.type_id), PG_CLASS, composite.names.index(name) + 1, text)
@@ -76,6 +79,8 @@ def object_comment(view: CatalogView, oid: int, catalog: str | None = None) -> s
         return relation.comment
     if catalog == "pg_constraint" and (constraint := view.row_constraint(oid)) is not None:
         return constraint[1].comment
+    if catalog == "pg_constraint" and (not_null := not_null_by_oid(view, oid)) is not None:
+        return not_null.comment
     index = view.index(oid)
     if index is None and catalog == "pg_constraint":
         return view.comments.get(catalog, {}).get(oid)

@@ -36,6 +36,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, attribute_numbers, composites, relation_oid
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
+from dsdb.sql.pg_catalog.postgres.not_null_rows import listed_not_nulls
 from dsdb.sql.pg_catalog.postgres.operator_rows import exclusion_oids
 from dsdb.sql.pg_catalog.postgres.partition_rows import inheritance_of, parent_of, parent_oid, partition_class, partition_oids
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_constraint_rows
@@ -148,7 +149,7 @@ def attribute_rows(view: CatalogView) -> Rows:
                 "attstattarget": view.statistics_target(column.statistics_target),
             }
             own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id)
-            own["attnotnull"] = not column.nullable or table is not relation
+            own["attnotnull"] = not column.nullable or table is not relation or (column.is_required and view.postgres.names_not_null)
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
             own |= {"attgenerated": "v"} if column.is_virtual and not _is_older_dump(view) else {}
             own |= inheritance_of(view, table, column) if table.inherits_from else {}
@@ -257,6 +258,7 @@ def _key_collation(type_: SqlType, name: str) -> int:
 
 def constraint_rows(view: CatalogView) -> Rows:
     """Yield pg_constraint."""
+    yield from (each.row for each in listed_not_nulls(view))
     if view.lists_non_relations:
         yield from domain_constraint_rows(view)
     for table in (table for table in view.tables() if not is_virtual(table)):
@@ -312,7 +314,7 @@ def _check(view: CatalogView, table: TableDescriptor, found: CheckDescriptor) ->
     numbers = {table.column_by_id(column_id).name: number for column_id, number in attribute_numbers(table).items()}
     key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
     own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": found.is_no_inherit}
-    return own | {"conbin": view.display().expression(found.expression, table), "conkey": key or None}
+    return own | {"conbin": view.display().expression(found.expression, table), "conkey": key or None, "conenforced": found.is_enforced}
 
 
 def parent_index(view: CatalogView, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
@@ -332,6 +334,7 @@ def _foreign_key(view: CatalogView, table: TableDescriptor, found: ForeignKeyDes
         "condeferrable": found.is_deferrable,
         "condeferred": found.is_deferred,
         "convalidated": found.is_valid,
+        "conenforced": found.is_enforced,
         "conindid": 0 if key is None else key.oid,
         "confrelid": relation_oid(parent),
         "confupdtype": _ACTIONS[found.on_update],

@@ -24,6 +24,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.not_nulls import not_nulls
 from dsdb.sql.catalog.options.operator_classes import class_names, key_types
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, schema_name
@@ -123,7 +124,7 @@ def _names(table: TableDescriptor, column_ids: tuple[int, ...]) -> str:
 
 
 def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constraint]:
-    """Yield the constraints of a table, but not NOT NULL."""
+    """Yield the constraints of a table, but NOT NULL only if it is not valid."""
     primary, display = table.primary, display_for_dumps(catalog, table)
     if table.query is None and not any(table.column_by_id(part.column_id).hidden for part in primary.columns):
         # Buckets belong to the definition, because they have an effect.
@@ -141,6 +142,9 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
         if check.not_null is None:
             definition = check_text(table, check, display)
             yield Constraint(name=check.name, kind="CHECK", definition=definition, is_valid=check.is_valid)
+    for found in not_nulls(table).values():
+        if not found.is_valid:
+            yield Constraint(name=found.name, kind="NOT NULL", definition=found.definition, is_valid=False)
     for key in table.foreign_keys:
         parent = table if key.parent_id == table.table_id else catalog.table_by_id(key.parent_id)
         if parent is not None:
@@ -154,7 +158,9 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
 
 def check_text(table: TableDescriptor, check: CheckDescriptor, display: Display) -> str:
     """Return the text that follows the name of a CHECK constraint."""
-    return f"CHECK ({display.expression(check.expression, table)}){' NO INHERIT' * check.is_no_inherit}"
+    return f"CHECK ({display.expression(check.expression, table)}){' NO INHERIT' * check.is_no_inherit}" + " NOT ENFORCED" * (
+        not check.is_enforced
+    )
 
 
 def key_constraint_text(table: TableDescriptor, index: IndexDescriptor, display: Display, *, is_primary: bool) -> str:
@@ -185,7 +191,7 @@ def foreign_key_text(table: TableDescriptor, key: ForeignKeyDescriptor, parent: 
             text += f" ON {event} {action.value}"
     if key.delete_columns:
         text += f" ({_names(table, key.delete_columns)})"
-    return text + timing_text(key)
+    return text + timing_text(key) + " NOT ENFORCED" * (not key.is_enforced)
 
 
 def timing_text(constraint: TriggerDescriptor | ForeignKeyDescriptor | IndexDescriptor) -> str:
