@@ -251,6 +251,12 @@ class ForeignKeyViolationError(SqlError):
     sqlstate = "23503"
 
 
+class RestrictViolationError(ForeignKeyViolationError):
+    """A foreign key with RESTRICT refers to the row."""
+
+    sqlstate = "23001"
+
+
 class UniqueViolationError(SqlError):
     """The key exists."""
 

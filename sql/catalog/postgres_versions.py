@@ -13,6 +13,8 @@ class PostgresVersion(NamedTuple):
     """A major version."""
 
     number: int
+    has_restrict_violation: bool
+    """Whether the action RESTRICT of a foreign key fails with 23001, and not with 23503."""
     names_not_null: bool
     """Whether NOT NULL is a constraint in the catalogue, which keeps its name and is inherited as a CHECK is (`not_nulls`)."""
     constants: Mapping[str, str]
@@ -27,6 +29,7 @@ class PostgresVersion(NamedTuple):
 
 POSTGRES_15 = PostgresVersion(
     number=15,
+    has_restrict_violation=False,
     names_not_null=False,
     constants={"server_version": "15.0", "server_version_num": "150000"},
     defaults={},
@@ -35,6 +38,7 @@ POSTGRES_15 = PostgresVersion(
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
+    has_restrict_violation=True,
     names_not_null=True,
     constants={"server_version": "18.0", "server_version_num": "180000"},
     defaults={"isolation_mode": "postgres", "search_path": '"$user", public', "xmin_type": "xid"},

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.errors import ForeignKeyViolationError, UniqueViolationError, concerning
+from dsdb.sql.errors import ForeignKeyViolationError, RestrictViolationError, UniqueViolationError, concerning
 from dsdb.sql.table.references import Reference
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.types.sql_type import SqlType
@@ -40,7 +40,7 @@ def missing_parent(reference: Reference, row: Row) -> ForeignKeyViolationError:
     return concerning(error, child, constraint=key.name)
 
 
-def referenced_row(reference: Reference, row: Row) -> ForeignKeyViolationError:
+def referenced_row(reference: Reference, row: Row, *, is_restrict: bool = False) -> ForeignKeyViolationError:
     """Return the error for a row of the parent whose old key other rows refer to."""
     child, key, parent = reference.child, reference.foreign_key, reference.parent
     # The ids in the foreign key are those of the table that it names, and `parent` may be a partition of that.
@@ -49,11 +49,12 @@ def referenced_row(reference: Reference, row: Row) -> ForeignKeyViolationError:
     places = [positions[referenced.column_by_id(each).name] for each in key.parent_columns]
     column_ids = tuple([parent.columns[at].column_id for at in places])
     spelled = spelled_key(parent, column_ids, [row[at] for at in places])
-    error = ForeignKeyViolationError(
-        f'update or delete on table "{parent.name}" violates foreign key constraint "{key.name}" on table "{child.name}"',
-        detail=f'Key {spelled} is still referenced from table "{child.name}".',
+    setting, state = ("RESTRICT setting of ", "referenced") if is_restrict else ("", "still referenced")
+    error = (RestrictViolationError if is_restrict else ForeignKeyViolationError)(
+        f'update or delete on table "{parent.name}" violates {setting}foreign key constraint "{key.name}" on table "{child.name}"',
+        detail=f'Key {spelled} is {state} from table "{child.name}".',
     )
-    error.shown_values = parent.table_id, column_ids, f'Key is still referenced from table "{child.name}".'
+    error.shown_values = parent.table_id, column_ids, f'Key is {state} from table "{child.name}".'
     return concerning(error, child, constraint=key.name)
 
 

@@ -130,13 +130,13 @@ def check_partitioned(table: TableDescriptor) -> None:
         raise InvalidTableDefinitionError(f'cannot add NO INHERIT constraint to partitioned table "{table.name}"')
     if any(column.not_null is not None and column.not_null.is_no_inherit for column in table.columns):
         raise FeatureNotSupportedError("not-null constraints on partitioned tables cannot be NO INHERIT")
-    if any(index.exclusion for index in table.indexes):
-        raise FeatureNotSupportedError("exclusion constraints are not supported on partitioned tables", hint="Add one to each partition.")
     if any(index.is_clustered for index in table.indexes):
         raise FeatureNotSupportedError("cannot mark index clustered in partitioned table")
-    for index in [each for each in table.indexes if each.refuses_duplicates]:
-        kind = "PRIMARY KEY" if index.is_key else "UNIQUE"
-        names = {column.name for column in table.columns for part in index.columns if part.column_id == column.column_id}
+    for index in [each for each in table.indexes if each.refuses_rows]:
+        kind = "PRIMARY KEY" if index.is_key else "EXCLUDE" if index.exclusion else "UNIQUE"
+        # Rows that conflict must be in the same partition.
+        equal = {part.column_id for at, part in enumerate(index.columns) if not index.exclusion or index.exclusion[at] == "="}
+        names = {column.name for column in table.columns if column.column_id in equal}
         for operand in operands_of(table):
             if not operand.is_column:
                 detail = f"{kind} constraints cannot be used when partition keys include expressions."

@@ -95,6 +95,8 @@ def _since(value: msgspec.Struct) -> int:
             return value.name.since
         case ExtensionDescriptor():
             return EXTENSIONS[value.name].since
+        case TableDescriptor() if value.partition_key is not None and any(index.exclusion for index in value.indexes):
+            return 6
         case IndexDescriptor():
             return max(ACCESS_METHODS[value.method].since if value.method else 1, value.filled_in_format)
         case DatabaseDescriptor() | RoutineDescriptor():

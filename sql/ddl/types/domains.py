@@ -23,6 +23,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.not_nulls import stores_names
 from dsdb.sql.catalog.object_ids import domain_check_oids, not_null_oid
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
@@ -73,6 +74,13 @@ class Domain(MemberType[DomainDescriptor]):
     def later_statements(self) -> Iterator[str]:
         """Yield its constraints that are NOT VALID."""
         yield from unchecked_constraint_texts(self.desc, without_path(self.place.names))
+
+    def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
+        """Rename or move it.  Its NOT NULL keeps its name."""
+        session, not_null = self.place.session, self.desc.not_null
+        if not_null and name != self.name and session and session.settings.postgres.names_not_null and stores_names(editor.catalog):
+            self.change(editor, not_null_name=not_null.name)
+        super().relocate(editor, name, schema_id)
 
     def comment_statements(self) -> Iterator[str]:
         """Yield the statements for its comment, and those of its constraints."""

@@ -165,7 +165,7 @@ async def _enforce_removed(
             else:
                 await compiled.run(reference, keys, execution, candidates.get(reference))
         if action is ForeignKeyAction.RESTRICT:
-            await _check_unreferenced(reference, keys, execution, candidates.get(reference))
+            await _check_unreferenced(reference, keys, execution, candidates.get(reference), is_restrict=True)
         elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
             # The default may be the removed key itself.
             if execution.session.defers(reference.foreign_key):
@@ -400,7 +400,12 @@ async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execut
 
 
 async def _check_unreferenced(
-    reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution, candidates: list[bytes] | None = None
+    reference: Reference,
+    keys: Mapping[bytes, RemovedKey],
+    execution: Execution,
+    candidates: list[bytes] | None = None,
+    *,
+    is_restrict: bool = False,
 ) -> None:
     for row in await referring_rows(reference).of_removed(keys, execution, rows_max=1, candidates=candidates):
         if execution.txn.skipping_ts is not None:
@@ -410,7 +415,9 @@ async def _check_unreferenced(
             await execution.lock(row_keys, strength=LockStrength.SHARE)
         key = reference.key_in_child(row)
         assert key is not None, "it refers to a key"
-        raise referenced_row(reference, keys[key].old)
+        raise referenced_row(
+            reference, keys[key].old, is_restrict=is_restrict and execution.session.settings.postgres.has_restrict_violation
+        )
 
 
 # ---- Actions ----

@@ -10,7 +10,7 @@ from dsdb.sql.catalog.object_ids import holder_ids_of_not_null, not_null_oid, sc
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, attribute_numbers, relation_oid
 
-_COMMON: Fields = {"contype": "n", "conenforced": True, "confupdtype": " ", "confdeltype": " ", "confmatchtype": " "}
+_COMMON: Fields = {"contype": "n", "confupdtype": " ", "confdeltype": " ", "confmatchtype": " "}
 
 
 class ListedNotNull(NamedTuple):

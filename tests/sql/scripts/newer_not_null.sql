@@ -59,12 +59,10 @@ ALTER TABLE p ADD NOT NULL b DEFERRABLE;
 ---
 0A000 NOT NULL constraints cannot be marked DEFERRABLE
 
-# PostgreSQL differs: it has this mark.
 ALTER TABLE p ADD NOT NULL d NOT VALID;
 ---
 0A000 NOT NULL constraints cannot be marked NOT VALID
 
-# PostgreSQL differs: it has this mark.
 CREATE TABLE alone (a int, NOT NULL a NO INHERIT);
 ---
 0A000 NOT NULL constraints cannot be marked NO INHERIT
