@@ -112,7 +112,7 @@ def differences_of(dumps: Mapping[str, Sequence[str]]) -> dict[str, str]:
 
 
 def _comparable(statement: str) -> str:
-    """Leave out the names of NOT NULL, which dsdb does not keep.  PostgreSQL 18 dumps them for partitions, and after a RENAME."""
+    """Leave out the names of NOT NULL, which only a server of version 18 dumps: the other one may be older."""
     is_table = statement.startswith(("CREATE TABLE", "CREATE UNLOGGED TABLE", "CREATE DOMAIN"))
     return _NAMED_NOT_NULL.sub(lambda found: found[1] or "", statement) if is_table else statement
 

@@ -3,138 +3,215 @@
 # PostgreSQL differs: it has one version.
 SET postgres_version = 18;
 ---
+SET
 
 CREATE VIEW listed AS SELECT conrelid::regclass::text AS t, conname, pg_get_constraintdef(oid) AS def, conenforced, convalidated FROM pg_constraint WHERE connamespace = 'public'::regnamespace AND contype <> 'n';
 ---
+CREATE VIEW
 
 CREATE TABLE p (id int PRIMARY KEY);
 ---
+CREATE TABLE
 
 CREATE TABLE t (a int CHECK (a > 0) NOT ENFORCED, b int REFERENCES p ON DELETE RESTRICT NOT ENFORCED);
 ---
+CREATE TABLE
 
 INSERT INTO p VALUES (1), (2);
 ---
+INSERT 0 2
 
 INSERT INTO t VALUES (-1, 1), (-1, 2), (-1, 3);
 ---
+INSERT 0 3
 
 DELETE FROM p WHERE id = 2;
 ---
+DELETE 1
 
 ALTER TABLE t ADD CONSTRAINT large CHECK (a > 9) NOT ENFORCED;
 ---
+ALTER TABLE
 
 ALTER TABLE t ADD CHECK (a > 9) ENFORCED;
 ---
+23514 check constraint "t_a_check1" of relation "t" is violated by some row
 
 ALTER TABLE t ADD UNIQUE (a) NOT ENFORCED;
 ---
+0A000 UNIQUE constraints cannot be marked NOT ENFORCED
 
 ALTER TABLE t ADD CHECK (a > 9) ENFORCED NOT ENFORCED;
 ---
+42601 conflicting constraint properties
 
 ALTER TABLE t VALIDATE CONSTRAINT large;
 ---
+55000 cannot validate NOT ENFORCED constraint
 
 ALTER TABLE t ALTER CONSTRAINT large ENFORCED;
 ---
+42809 constraint "large" of relation "t" is not a foreign key constraint
 
 ALTER TABLE t ALTER CONSTRAINT t_b_fkey ENFORCED;
 ---
+23503 insert or update on table "t" violates foreign key constraint "t_b_fkey"
+detail: Key (b)=(2) is not present in table "p".
 
 CREATE TABLE child () INHERITS (t);
 ---
+CREATE TABLE
 
 INSERT INTO child VALUES (-2, 1);
 ---
+INSERT 0 1
 
 SELECT * FROM t WHERE a = -2;
 ---
+a | b
+-2 | 1
+SELECT 1
 
 SELECT * FROM listed ORDER BY 1, 2;
 ---
+t | conname | def | conenforced | convalidated
+child | large | CHECK ((a > 9)) NOT ENFORCED | f | f
+child | t_a_check | CHECK ((a > 0)) NOT ENFORCED | f | f
+p | p_pkey | PRIMARY KEY (id) | t | t
+t | large | CHECK ((a > 9)) NOT ENFORCED | f | f
+t | t_a_check | CHECK ((a > 0)) NOT ENFORCED | f | f
+t | t_b_fkey | FOREIGN KEY (b) REFERENCES p(id) ON DELETE RESTRICT NOT ENFORCED | f | f
+SELECT 6
 
 SELECT constraint_name, enforced FROM information_schema.table_constraints WHERE table_name = 't' ORDER BY 1;
 ---
+constraint_name | enforced
+large | NO
+t_a_check | NO
+t_b_fkey | NO
+SELECT 3
 
 DELETE FROM t WHERE b > 1;
 ---
+DELETE 2
 
 ALTER TABLE t ALTER CONSTRAINT t_b_fkey ENFORCED;
 ---
+ALTER TABLE
 
 INSERT INTO t VALUES (1, 2);
 ---
+23503 insert or update on table "t" violates foreign key constraint "t_b_fkey"
+detail: Key (b)=(2) is not present in table "p".
 
 DELETE FROM p;
 ---
+23001 update or delete on table "p" violates RESTRICT setting of foreign key constraint "t_b_fkey" on table "t"
+detail: Key (id)=(1) is referenced from table "t".
 
 ALTER TABLE t ALTER CONSTRAINT t_b_fkey NOT ENFORCED;
 ---
+ALTER TABLE
 
 DELETE FROM p;
 ---
+DELETE 1
 
 DROP TABLE t, child;
 ---
+DROP TABLE
 
 CREATE TABLE whole (a int REFERENCES p NOT ENFORCED, k int4range, r int4range, EXCLUDE USING gist (k WITH =, r WITH &&)) PARTITION BY LIST (k);
 ---
+CREATE TABLE
 
 CREATE TABLE part PARTITION OF whole DEFAULT;
 ---
+CREATE TABLE
 
 ALTER TABLE whole ADD EXCLUDE USING gist (k WITH &&);
 ---
+0A000 unique constraint on partitioned table must include all partitioning columns
+detail: EXCLUDE constraint on table "whole" lacks column "k" which is part of the partition key.
 
 INSERT INTO whole VALUES (1, '[1,2)', '[1,5)'), (1, '[2,3)', '[1,5)');
 ---
+INSERT 0 2
 
 INSERT INTO whole VALUES (1, '[1,2)', '[4,6)');
 ---
+23P01 conflicting key value violates exclusion constraint "part_k_r_excl"
+detail: Key (k, r)=([1,2), [4,6)) conflicts with existing key (k, r)=([1,2), [1,5)).
 
 INSERT INTO whole VALUES (1, '[1,2)', '[4,6)') ON CONFLICT DO NOTHING;
 ---
+INSERT 0 0
 
 UPDATE whole SET k = '[1,2)' WHERE k = '[2,3)';
 ---
+23P01 conflicting key value violates exclusion constraint "part_k_r_excl"
+detail: Key (k, r)=([1,2), [1,5)) conflicts with existing key (k, r)=([1,2), [1,5)).
 
 CREATE TABLE other (LIKE whole);
 ---
+CREATE TABLE
 
 INSERT INTO other VALUES (1, '[7,8)', '[1,5)'), (1, '[7,8)', '[2,5)');
 ---
+INSERT 0 2
 
 ALTER TABLE whole ATTACH PARTITION other FOR VALUES IN ('[7,8)');
 ---
+23P01 could not create exclusion constraint "other_k_r_excl"
+detail: Key (k, r)=([7,8), [1,5)) conflicts with key (k, r)=([7,8), [2,5)).
 
 ALTER TABLE whole ALTER CONSTRAINT whole_a_fkey ENFORCED;
 ---
+23503 insert or update on table "part" violates foreign key constraint "whole_a_fkey"
+detail: Key (a)=(1) is not present in table "p".
 
 INSERT INTO p VALUES (1);
 ---
+INSERT 0 1
 
 ALTER TABLE whole ALTER CONSTRAINT whole_a_fkey ENFORCED;
 ---
+ALTER TABLE
 
 ALTER TABLE part ALTER CONSTRAINT whole_a_fkey NOT ENFORCED;
 ---
+55000 cannot alter inherited constraint "whole_a_fkey" on relation "part"
 
 DELETE FROM p;
 ---
+23503 update or delete on table "p" violates foreign key constraint "whole_a_fkey" on table "part"
+detail: Key (id)=(1) is still referenced from table "part".
 
 SELECT * FROM listed ORDER BY 1, 2;
 ---
+t | conname | def | conenforced | convalidated
+p | p_pkey | PRIMARY KEY (id) | t | t
+part | part_k_r_excl | EXCLUDE USING gist (k WITH =, r WITH &&) | t | t
+part | whole_a_fkey | FOREIGN KEY (a) REFERENCES p(id) | t | t
+whole | whole_a_fkey | FOREIGN KEY (a) REFERENCES p(id) | t | t
+whole | whole_k_r_excl | EXCLUDE USING gist (k WITH =, r WITH &&) | t | t
+SELECT 5
 
 CREATE TABLE s (a text STORAGE EXTERNAL, b text STORAGE MAIN COMPRESSION pglz);
 ---
+CREATE TABLE
 
 ALTER TABLE s ADD c int STORAGE MAIN;
 ---
+0A000 column data type integer can only have storage PLAIN
 
 ALTER TABLE s ALTER a SET STATISTICS 5, ALTER a SET STATISTICS DEFAULT, ALTER b SET STORAGE DEFAULT, SET ACCESS METHOD DEFAULT;
 ---
+ALTER TABLE
 
 SELECT attname, attstorage, attstattarget FROM pg_attribute WHERE attrelid = 's'::regclass AND attnum > 0 ORDER BY 1;
 ---
+attname | attstorage | attstattarget
+a | e | NULL
+b | x | NULL
+SELECT 2
