@@ -81,7 +81,7 @@ _CONDITIONS = """
         55P04:unsafe_new_enum_value_usage
     57000:operator_intervention 57014:query_canceled 57P01:admin_shutdown 57P02:crash_shutdown 57P03:cannot_connect_now
         57P04:database_dropped 57P05:idle_session_timeout
-    58000:system_error 58030:io_error 58P01:undefined_file 58P02:duplicate_file
+    58000:system_error 58030:io_error 58P01:undefined_file 58P02:duplicate_file 58P03:file_name_too_long
     72000:snapshot_too_old
     F0000:config_file_error F0001:lock_file_exists
     HV000:fdw_error HV005:fdw_column_name_not_found HV002:fdw_dynamic_parameter_value_needed HV010:fdw_function_sequence_error

@@ -13,6 +13,7 @@ from dsdb.sql.catalog.predefined_roles import CHECKPOINT
 from dsdb.sql.ddl.core.objects import visible_column
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
+from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
@@ -37,7 +38,7 @@ class AnalyzePlan:
                 verb = "vacuum" if statement.is_vacuum else "analyze"
                 self._skipped.append(Notice(f'skipping "{table.name}" --- only its owner can {verb} it', "01000", "WARNING"))
                 continue
-            for each in binder.catalog.family(table.table_id):
+            for each in [table] if isinstance(name, OnlyName) else binder.catalog.family(table.table_id):
                 self._tables.append((each, frozenset(visible_column(each, column).column_id for column in columns) or _all_columns(each)))
         if not statement.tables:
             owned = [table for table in binder.catalog.tables(binder.database.database_id) if binder.access.owns(table.owner_id)]

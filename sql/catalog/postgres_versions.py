@@ -17,6 +17,8 @@ class PostgresVersion(NamedTuple):
     """Whether the action RESTRICT of a foreign key fails with 23001, and not with 23503."""
     names_not_null: bool
     """Whether NOT NULL is a constraint in the catalogue, which keeps its name and is inherited as a CHECK is (`not_nulls`)."""
+    qualifies_all_columns: bool
+    """Whether the definition of a view names the table of each column, even if it reads only one."""
     constants: Mapping[str, str]
     """Values of settings that no session changes."""
     defaults: Mapping[str, str]
@@ -31,6 +33,7 @@ POSTGRES_15 = PostgresVersion(
     number=15,
     has_restrict_violation=False,
     names_not_null=False,
+    qualifies_all_columns=True,
     constants={"server_version": "15.0", "server_version_num": "150000"},
     defaults={},
     has_newer_catalog=False,
@@ -40,6 +43,7 @@ POSTGRES_18 = PostgresVersion(
     number=18,
     has_restrict_violation=True,
     names_not_null=True,
+    qualifies_all_columns=False,
     constants={"server_version": "18.0", "server_version_num": "180000"},
     defaults={"isolation_mode": "postgres", "search_path": '"$user", public', "xmin_type": "xid"},
     has_newer_catalog=True,

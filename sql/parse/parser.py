@@ -199,7 +199,9 @@ def _statement(parser: Parser, production: Callable[[Parser], exp.Expr | OwnStat
     if isinstance(tree, exp.Expr | DeclareStatement):
         return ParsedStatement(text=text, tree=tree, parameters=parser.parameters, as_of=parser.as_of, partition=parser.partition)
     if isinstance(tree, ExplainStatement):
-        return ParsedStatement(text=text, tree=tree, parameters=tree.statement.parameters, as_of=parser.as_of)
+        return ParsedStatement(
+            text=text, tree=tree, parameters=0 if tree.options.is_generic else tree.statement.parameters, as_of=parser.as_of
+        )
     if parser.as_of is not None and not isinstance(tree, PrepareStatement):
         raise FeatureNotSupportedError("AS OF SYSTEM TIME is only supported in queries")
     # In other statements, such as PREPARE and CREATE FUNCTION, a parameter is not one that the client gives.

@@ -68,11 +68,11 @@ async def with_whole_time(statement: ParsedStatement, running: Awaitable[Result]
 
 
 class ExplainPlan:
-    """EXPLAIN of a planned statement.  text: of that statement."""
+    """EXPLAIN of a planned statement.  text: of that statement.  unbound: the number of its parameters without values."""
 
     is_reading = True  # the catalogue, under its lease
 
-    def __init__(self, inner: Plan, options: ExplainOptions, text: str) -> None:
+    def __init__(self, inner: Plan, options: ExplainOptions, text: str, unbound: int) -> None:
         if options.analyze and not isinstance(inner, QueryPlan):
             raise FeatureNotSupportedError(
                 "EXPLAIN ANALYZE is supported of queries and writes of rows only", hint="EXPLAIN shows the plan without running it."
@@ -80,6 +80,7 @@ class ExplainPlan:
         self._inner = inner
         self._options = options
         self._text = text
+        self._unbound = unbound
         self.is_writing = options.analyze and inner.is_writing
 
     async def run(self, execution: Execution) -> Result:
@@ -87,6 +88,7 @@ class ExplainPlan:
         inner, options, seconds, stages = self._inner, self._options, None, list[StageLines]()
         before, viewer = TIMELINE.get().times(), Viewer(execution)
         if isinstance(inner, QueryPlan):
+            execution.parameters = (*[None] * self._unbound, *execution.parameters)
             await inner.fetch_values(execution)
             tree = await inner.tree(execution)
             analysis = _Analysis(tree)
@@ -94,15 +96,13 @@ class ExplainPlan:
                 if not inner.is_writing and (inner.sleeps or tree.in_duckdb is not None):
                     await execution.check_and_release_catalog()
                 seconds = await analysis.run(execution)
-            else:
+            elif not self._unbound:
                 await analysis.plan_stages(execution)
-            services = execution.services
-            facts = Facts(
-                tree.names, analysis.stages, analysis.counts, services.runner.node_id, execution.parameters, services.statistics.of
-            )
+            services, values = execution.services, None if self._unbound else execution.parameters
+            facts = Facts(tree.names, analysis.stages, analysis.counts, services.runner.node_id, values, services.statistics.of)
             describer = Describer(facts, has_costs=options.has_costs)
             with spending(Purpose.PLANNING):
-                node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
+                node = describer.node(tree.root, (values or ())[: -len(STATEMENT_VALUES)])
                 stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
                 code = await run_in_thread(_code_lines, tree.root) if options.has_code else []
         else:

@@ -412,7 +412,7 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
         case Explain():
             if bound.options.partitions is not None:
                 return PartitionsPlan(bound, binder)
-            return ExplainPlan(_plan_statement(bound.statement, binder, session), bound.options, bound.text)
+            return ExplainPlan(_plan_statement(bound.statement, binder, session), bound.options, bound.text, bound.unbound)
         case Declare():
             return DeclarePlan(bound.options, _plan_statement(bound.query, binder, session), bound.text)
         case ProcedureCall():

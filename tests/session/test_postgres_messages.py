@@ -141,9 +141,9 @@ def test_binary_parameters_of_types_that_dsdb_lacks_are_refused() -> None:
 
 def test_a_client_of_a_newer_protocol_is_told_the_whole_version_first() -> None:
     async def test(gateway: Gateway) -> None:
-        client, body = gateway.connect(), struct.pack(">hh", 3, 2) + text("user", "u", "database", "defaultdb", "_pq_.x", "1", "")
+        client, body = gateway.connect(), struct.pack(">hh", 3, 9) + text("user", "u", "database", "defaultdb", "_pq_.x", "1", "")
         await client.stream.send_all(struct.pack(">i", len(body) + 4) + body)
-        assert await client.next() == (ord("v"), struct.pack(">ii", 0x00030000, 1) + text("_pq_.x"))
+        assert await client.next() == (ord("v"), struct.pack(">ii", 0x00030002, 1) + text("_pq_.x"))
 
     run_with(test)
 

@@ -65,8 +65,10 @@ async def accept_postgres(stream: trio.abc.Stream, data: bytes, server: SessionS
         await server.cancel_by_key(first.pid, first.secret)
         return None
     unknown = [name for name in first.parameters if name.startswith("_pq_.")]
-    if first.minor or unknown:
-        await stream.send_all(negotiate_version(0, unknown))
+    # Version 3.2 only allows longer keys for cancelling, and 3.1 was never used.
+    minor = 2 if first.minor >= 2 else 0
+    if first.minor != minor or unknown:
+        await stream.send_all(negotiate_version(minor, unknown))
     name = first.parameters.get("user", "")
     if not name:
         raise InvalidAuthorizationError("no PostgreSQL user name specified in startup packet")

@@ -112,7 +112,7 @@ def fit_arguments(overload: Overload, arguments: Sequence[Scalar]) -> tuple[list
     if shared:
         nodes, common = unify([fitted[index] for index in shared], overload.name.upper())
         if overload.name in ("min", "max") and common.is_row:
-            raise UndefinedFunctionError(f"function {overload.name}({common}) does not exist", hint="Use ORDER BY with LIMIT 1.")
+            note_since(6)
         if overload.name in _SORTING:
             require_order(nodes[0])
         elif overload.name == "nullif":

@@ -56,6 +56,7 @@ from dsdb.sql.types.sql_type import (
     UNKNOWN,
     VARBIT,
     SqlType,
+    TypeName,
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
@@ -80,6 +81,12 @@ def _bind_case(node: exp.Expr, binder: Binder) -> Scalar:
     return case_of(zip(conditions, values), values[-1], type_, nullable=any(map(nullable_of, values)))
 
 
+_FROM_BYTEA = {TypeName.SMALLINT: "AS_INT2", TypeName.INT: "AS_INT4", TypeName.BIGINT: "AS_INT8"}
+_CAST_CALLS = {(TypeName.BYTEA, name): call for name, call in _FROM_BYTEA.items()}
+_CAST_CALLS |= {(name, TypeName.BYTEA): "AS_BYTEA" for name in _FROM_BYTEA}
+"""The functions of some casts, by source and target."""
+
+
 @rule(exp.Cast)
 def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if (domain := information_domain(node.args["to"])) is not None and domain.constraint:
@@ -97,6 +104,8 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
         return operand
     if target.precision is not None and isinstance(operand, Constant) and str(operand.value).lower() == "nan":
         target = with_nan(target)
+    if (function := _CAST_CALLS.get((operand.type.name, target.name))) is not None:
+        operand = make_call(function, [operand], position_of(node))
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
     return cast_to(with_clock(operand, target, binder), target).exposing(target)

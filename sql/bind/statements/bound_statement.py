@@ -101,6 +101,8 @@ class Explain(msgspec.Struct, frozen=True):
     options: ExplainOptions
     text: str
     partition: str | None = None
+    unbound: int = 0
+    """The number of parameters that get no values, with GENERIC_PLAN."""
 
 
 class Declare(msgspec.Struct, frozen=True):
@@ -136,11 +138,8 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
                 return bind_create_table(tree, binder)
         case CreateIndexStatement():
             return bind_create_index(tree, binder)
-        case ExplainStatement() if tree.options.partitions is not None:
-            whole = msgspec.structs.replace(tree.statement, partition=None)
-            return Explain(bind_statement(whole, binder), tree.options, whole.text, tree.statement.partition)
         case ExplainStatement():
-            return Explain(bind_statement(tree.statement, binder), tree.options, tree.statement.text)
+            return _bind_explain(tree, binder, has_values=bool(statement.parameters))
         case DeclareStatement():
             return Declare(bind_statement(tree.query, binder), tree.options, tree.query.text)
         case CallStatement():
@@ -173,6 +172,17 @@ def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
     if statement.as_of is not None and any(map(is_virtual, query.effects.reads)):
         raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
     return query
+
+
+def _bind_explain(tree: ExplainStatement, binder: StatementBinder, *, has_values: bool) -> Explain:
+    inner, options = tree.statement, tree.options
+    if options.partitions is not None:
+        return Explain(bind_statement(msgspec.structs.replace(inner, partition=None), binder), options, inner.text, inner.partition)
+    unbound = inner.parameters if options.is_generic and inner.row_tree is not None and not has_values else 0
+    if unbound:
+        untyped = StatementBinder(binder.catalog, binder.session, binder.compile_call, [UNKNOWN] * unbound, unbound)
+        binder = StatementBinder(binder.catalog, binder.session, binder.compile_call, describe_general(inner, untyped).types, unbound)
+    return Explain(bind_statement(inner, binder), options, inner.text, unbound=unbound)
 
 
 def describe_general(statement: ParsedStatement, binder: StatementBinder) -> PreparedStatement:

@@ -22,7 +22,6 @@ from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
 from dsdb.sql.bind.writes.insert import ColumnList
 from dsdb.sql.bind.writes.target_table import TableBinder
-from dsdb.sql.bind.writes.written_relation import merge_into_view
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
@@ -180,9 +179,7 @@ def _command_of(then: exp.Expr) -> str:
 
 def _merge_join(write: WriteBinder, node: exp.Expr, whens: Sequence[exp.Expr], outer: Environment) -> FromItem:
     """Join the table with MERGE's source.  A side keeps its rows without a match if a WHEN is about them."""
-    named, using = write.relation.named, node.args["using"]
-    if named.is_view:
-        raise merge_into_view(named)
+    using = node.args["using"]
     if using.alias_or_name == write.relation.relation.alias and not using.args.get("joins"):
         detail = "The name is used both as MERGE target table and data source."
         raise DuplicateAliasError(f'name "{using.alias_or_name}" specified more than once', detail=detail)

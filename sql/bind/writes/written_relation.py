@@ -30,7 +30,7 @@ from dsdb.sql.bind.writes.target_table import find_relation
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, check_option_of, is_on
-from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT
+from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
@@ -110,8 +110,9 @@ class WrittenRelation:
     def _open_view(self, view: TableDescriptor) -> tuple[tuple[RelationColumn, ...], Scalar | None]:
         state, query = self._state, view_query(view, self._state.names).unnest()
         reason = why_read_only(query, state.catalog)
-        if reason is not None and self._command == MERGE:
-            raise merge_into_view(view)
+        if self._command == MERGE and (reason or any(replaces_writes(view.triggers, each) for each in (INSERT, UPDATE, DELETE))):
+            detail = reason or "It has an INSTEAD OF trigger."
+            raise FeatureNotSupportedError(f'cannot execute MERGE on relation "{view.name}"', detail=detail)
         if reason is not None:
             hint = f"To enable writing, provide an INSTEAD OF {self._command.upper()} trigger."
             raise ObjectNotInStateError(f'cannot {self._verb} view "{view.name}"', detail=reason, hint=hint, position=self._position)
@@ -229,7 +230,8 @@ class WrittenRelation:
         policy, conditions = self._state.row_policy(self.source, commands), list[Scalar]()
         for layer in self._layers:
             conditions += conjuncts_of(layer.condition)
-            if layer.table.is_view and is_on(layer.table.parameters, SECURITY_BARRIER):
+            # The join of a MERGE may be an outer one, so every view must hide its rows before it.
+            if layer.table.is_view and (self._command == MERGE or is_on(layer.table.parameters, SECURITY_BARRIER)):
                 policy, conditions = conjunction(guarded(policy, conditions)), []
         self.source.policy = policy
         return conditions
@@ -248,8 +250,3 @@ class WrittenRelation:
             if condition is not None and (is_cascaded or option is not None):
                 found.append((view, condition))
         return found[::-1]
-
-
-def merge_into_view(view: TableDescriptor) -> FeatureNotSupportedError:
-    """Return the error for MERGE into a view."""
-    return FeatureNotSupportedError(f'cannot execute MERGE on relation "{view.name}"', detail="This operation is not supported for views.")

@@ -22,6 +22,7 @@ from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.short_decimals import DIGITS_MAX, by_rounding, forms_of
 from dsdb.sql.text.names import quoted_text
+from dsdb.sql.text.characters import BLANKS, ascii_upper
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.duckdb_operands import Operand, constant_operand, literal_of
 from dsdb.sql.types.sql_type import INT
@@ -368,10 +369,23 @@ def _number_from_text(text: str, pattern: str) -> Decimal | None:
     if not pattern:
         return None
     found = _parsed(pattern)
-    for word in ("EEEE", "RN"):
-        if word in found.signs:
-            raise FeatureNotSupportedError(f'"{word}" not supported for input')
-    return _Reader(found, text).read()
+    if "EEEE" in found.signs:
+        raise FeatureNotSupportedError('"EEEE" not supported for input')
+    return _from_roman(text, pattern) if "RN" in found.signs else _Reader(found, text).read()
+
+
+def _from_roman(text: str, pattern: str) -> Decimal:
+    """Read the Roman numeral at the start of a text."""
+    if ascii_upper(pattern).replace("FM", "") != "RN":
+        raise FeatureNotSupportedError('"RN" is supported for input only as the whole format')
+    rest = numeral = re.split("[^IVXLCDM]", ascii_upper(text.lstrip(BLANKS)[:_ROMAN_WIDTH]))[0]
+    number = Decimal(0)
+    for worth, letters in _ROMAN:
+        while rest.startswith(letters):
+            number, rest = number + worth, rest.removeprefix(letters)
+    if _roman(number, _parsed("FMRN")) != numeral:
+        raise InvalidTextError("invalid Roman numeral")
+    return number
 
 
 def _define_all() -> None:

@@ -97,6 +97,7 @@ SIGNATURES = """
     obj_description(oid) -> text
     obj_description(oid, text) -> text
     pg_backend_pid() -> int4
+    pg_basetype(regtype) -> regtype since=6
     pg_blocking_pids(int4) -> int4[]
     pg_char_to_encoding(text) -> int4
     pg_client_encoding() -> name since=3
@@ -157,6 +158,7 @@ SIGNATURES = """
     to_regprocedure(text) -> regprocedure
     to_regrole(text) -> regrole
     to_regtype(text) -> regtype
+    to_regtypemod(text) -> int4 since=6
     txid_current() -> int8 since=3
     txid_current_if_assigned() -> int8 since=3
 """

@@ -3,7 +3,14 @@
 import hashlib
 from functools import partial
 
-from dsdb.sql.errors import ArraySubscriptError, CharacterError, InvalidParameterError, SubstringError, UntranslatableCharacterError
+from dsdb.sql.errors import (
+    ArraySubscriptError,
+    CharacterError,
+    InvalidParameterError,
+    NumericOutOfRangeError,
+    SubstringError,
+    UntranslatableCharacterError,
+)
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.encodings import python_encoding
 
@@ -102,3 +109,15 @@ def _define_all() -> None:
 
 
 _define_all()
+
+
+def _as_integer(size: int, name: str, data: bytes) -> int:
+    if len(data) > size:
+        raise NumericOutOfRangeError(f"{name} out of range")
+    return int.from_bytes(data, signed=len(data) == size)
+
+
+# The casts between integers and BYTEA.  They are calls, so that users can keep their own casts between these types.
+for _size, _type in ((2, "smallint"), (4, "integer"), (8, "bigint")):
+    define(f"AS_BYTEA(int{_size}) -> bytea since=6", duckdb="{udf}", evaluate=partial(int.to_bytes, length=_size, signed=True))
+    define(f"AS_INT{_size}(bytea) -> int{_size} since=6", duckdb="{udf}", evaluate=partial(_as_integer, _size, _type))

@@ -152,7 +152,7 @@ def _pretty_decimal_size(size: Decimal) -> str:
 
 
 _SIZE = deferrable_pattern(r"\s*([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]{1,5})?)\s*(.*?)\s*", re.ASCII | re.DOTALL)
-_UNIT_BYTES = {"": 1, "bytes": 1, **{unit.lower(): 1_024**power for power, unit in enumerate(_UNITS, start=1)}}
+_UNIT_BYTES = {"": 1, "b": 1, "bytes": 1, **{unit.lower(): 1_024**power for power, unit in enumerate(_UNITS, start=1)}}
 
 
 def _size_in_bytes(text: str) -> int:

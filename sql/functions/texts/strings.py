@@ -25,7 +25,7 @@ from dsdb.sql.functions.texts.patterns.options import Options, read_options
 from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.text.unicode import initcap, lower, upper
+from dsdb.sql.text.unicode import has_unassigned, initcap, lower, upper
 from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT
 from dsdb.sql.types.text_format import parse_text
@@ -251,6 +251,8 @@ def _define_changes() -> None:
     define("lower(text) -> text", duckdb="lower({0})", evaluate=lower)
     define("upper(text) -> text", duckdb="(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)", evaluate=upper)
     define("casefold(text) -> text since=4", duckdb="lower({0})", evaluate=lower)
+    define("unicode_version() -> text since=6", duckdb="'14.0'", evaluate=lambda: "14.0")
+    define("unicode_assigned(text) -> bool since=6", duckdb="{udf}", evaluate=lambda text: not has_unassigned(text))
     define("initcap(text) -> text", duckdb="{udf}", evaluate=initcap, on_columns=_ascii_initcaps)
     # DuckDB keeps what looks like one character together: a letter and its accent, a flag.
     define(

@@ -18,7 +18,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from dsdb.large_imports import deferrable_pattern
-from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidDatetimeError, ZoneOffsetError
+from dsdb.sql.errors import DatetimeOverflowError, InvalidDatetimeError, ZoneOffsetError
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -129,7 +129,7 @@ def _is_separator(character: str) -> bool:
 
 
 class _Reading:
-    """The parts that a format finds in a text.  Raises InvalidDatetimeError, DatetimeOverflowError, FeatureNotSupportedError."""
+    """The parts that a format finds in a text.  Raises InvalidDatetimeError, DatetimeOverflowError."""
 
     def __init__(self, text: str, template: str) -> None:
         self._text = text
@@ -141,6 +141,7 @@ class _Reading:
         self._is_iso: bool | None = None
         """Whether the date is one of ISO 8601's weeks, once a word has shown it."""
         self._zone_sign = 0
+        self._abbreviation: TimeZone | None = None
         self._read_all(template)
 
     def _read_all(self, template: str) -> None:
@@ -168,7 +169,7 @@ class _Reading:
     def _read(self, part: _Part, *, follows_separator: bool) -> None:
         word = _WORDS[part.word]
         if part.word in ("TZ", "OF"):
-            raise FeatureNotSupportedError(f'formatting field "{part.text}" is only supported in to_char')
+            self._read_zone(part, follows_separator=follows_separator)
         if word.part in _DATE_PARTS or part.word in ("D", "ID"):
             if self._is_iso not in (None, part.word in _ISO_WORDS):
                 hint = "Do not mix Gregorian and ISO week date conventions in a formatting template."
@@ -188,6 +189,17 @@ class _Reading:
             self._parts[word.part] = value
             self._words.add(part.word)
             self._at += 2 * part.is_ordinal
+
+    def _read_zone(self, part: _Part, *, follows_separator: bool) -> None:
+        found = _ZONE.match(self._text, self._at)
+        if found is not None and found["name"] and part.word == "TZ":
+            self._abbreviation = abbreviated_zone(found["name"].lower())
+        if found is None or (found["name"] and self._abbreviation is None):
+            raise InvalidDatetimeError(f'invalid value "{self._text[self._at :]}" for "{part.text}"')
+        sign = found["sign"] or (self._text[self._at - 1] if follows_separator else "")
+        self._at, self._zone_sign = found.end(), -1 if sign == "-" else 1
+        self._parts["zone hours"], self._parts["zone minutes"] = int(found["hours"] or 0), int(found["minutes"] or 0)
+        self._words.add("TZH")
 
     def _read_name(self, part: _Part) -> int:
         names, rest = _WORDS[part.word].names, ascii_lower(self._text[self._at : self._at + 10])
@@ -275,6 +287,9 @@ class _Reading:
 
     def offset(self) -> int | None:
         """Return the microseconds east of Greenwich, or None if the text names no time zone."""
+        if self._abbreviation is not None:
+            local = self.days() * DAY_MICROSECONDS + self.time()
+            return local - self._abbreviation.to_utc(local)
         if self._words.isdisjoint(("TZH", "TZM")):
             return None
         hours, minutes = self._parts["zone hours"], self._parts["zone minutes"]
@@ -290,15 +305,11 @@ class _Reading:
 class _StrictReading(_Reading):
     """Reads as the SQL standard wants: each character of the format must be there, and nothing may be left."""
 
-    _abbreviation: TimeZone | None = None
-
     def _read_all(self, template: str) -> None:
         for part in _parts_of(template):
             if self._at >= len(self._text):
                 raise InvalidDatetimeError("input string is too short for datetime format")
-            if part.word in ("TZ", "OF"):
-                self._read_zone(part)
-            elif part.word:
+            if part.word:
                 self._read(part, follows_separator=False)
             elif self._text[self._at] == part.text:
                 self._at += 1
@@ -306,22 +317,6 @@ class _StrictReading(_Reading):
                 raise InvalidDatetimeError(f'unmatched format {"separator" if part.is_separator else "character"} "{part.text}"')
         if self._text[self._at :].strip(BLANKS):
             raise InvalidDatetimeError("trailing characters remain in input string after datetime format")
-
-    def _read_zone(self, part: _Part) -> None:
-        found = _ZONE.match(self._text, self._at)
-        if found is not None and found["name"] and part.word == "TZ":
-            self._abbreviation = abbreviated_zone(found["name"].lower())
-        if found is None or (found["name"] and self._abbreviation is None):
-            raise InvalidDatetimeError(f'invalid value "{self._text[self._at :]}" for "{part.text}"')
-        self._at, self._zone_sign = found.end(), -1 if found["sign"] == "-" else 1
-        self._parts["zone hours"], self._parts["zone minutes"] = int(found["hours"] or 0), int(found["minutes"] or 0)
-        self._words.add("TZH")
-
-    def offset(self) -> int | None:
-        if self._abbreviation is None:
-            return super().offset()
-        local = self.days() * DAY_MICROSECONDS + self.time()
-        return local - self._abbreviation.to_utc(local)
 
 
 def template_kinds(template: str) -> tuple[bool, bool, bool]:

@@ -9,11 +9,12 @@ import msgspec
 
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.phrases import switch_of, take_before_name, take_options
+from dsdb.sql.parse.phrases import switch_of, take_before_name, take_options, take_relation
 from dsdb.sql.text.keywords import word_set
 
-_ANALYZE_OPTIONS = word_set("verbose skip_locked")
+_ANALYZE_OPTIONS = word_set("verbose skip_locked buffer_usage_limit")
 _VACUUM_OPTIONS = _ANALYZE_OPTIONS | word_set("analyze full freeze disable_page_skipping index_cleanup process_toast truncate parallel")
+_VACUUM_OPTIONS |= word_set("process_main skip_database_stats only_database_stats")
 """All but `analyze` concern how PostgreSQL stores rows, and have no effect."""
 
 
@@ -50,8 +51,10 @@ def parse_vacuum(parser: Parser) -> AnalyzeStatement:
 
 
 def _switches(options: dict[str, str]) -> dict[str, bool]:
-    return {name: switch_of(name, value) for name, value in options.items() if name not in ("index_cleanup", "parallel")}
+    return {
+        name: switch_of(name, value) for name, value in options.items() if name not in ("index_cleanup", "parallel", "buffer_usage_limit")
+    }
 
 
 def _tables(parser: Parser) -> tuple[tuple[TableName, tuple[str, ...]], ...]:
-    return tuple(parser.listed(lambda: (parser.name(), parser.columns()))) if parser.peek() else ()
+    return tuple(parser.listed(lambda: (take_relation(parser), parser.columns()))) if parser.peek() else ()

@@ -33,7 +33,7 @@ from dsdb.sql.parse.session.cursors import EVERYTHING, Way
 _SINGLE = {"next": (Way.FORWARD, 1), "prior": (Way.FORWARD, -1), "first": (Way.ABSOLUTE, 1), "last": (Way.ABSOLUTE, -1)}
 _LEVELS = ("exception", "warning", "notice", "info", "log", "debug")
 _OPTIONS = ("errcode", "message", "detail", "hint", "column", "constraint", "datatype", "table", "schema")
-_CURRENT_ITEMS = frozenset({"row_count", "pg_context"})
+_CURRENT_ITEMS = frozenset({"row_count", "pg_context", "pg_routine_oid"})
 _STACKED_ITEMS = frozenset(
     {"pg_context", "returned_sqlstate", "message_text", "pg_exception_detail", "pg_exception_hint", "pg_exception_context"}
     | {"column_name", "constraint_name", "pg_datatype_name", "table_name", "schema_name"}

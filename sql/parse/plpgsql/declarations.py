@@ -70,4 +70,10 @@ def _type(reader: Reader, ends: tuple[str, ...]) -> Sql | CopiedType:
     word = reader.take_any(("type", "rowtype"))
     if word is None:
         raise reader.error()
-    return CopiedType(name, is_row=word == "rowtype")
+    is_array = reader.take("array")
+    while reader.take("["):
+        if reader.text[reader.peek().start :][:1] in tuple("0123456789"):
+            reader.next()
+        reader.expect("]")
+        is_array = True
+    return CopiedType(name, is_row=word == "rowtype", is_array=is_array)

@@ -24,10 +24,11 @@ class Sql(msgspec.Struct, frozen=True):
 
 
 class CopiedType(msgspec.Struct, frozen=True):
-    """`name%TYPE` or `name%ROWTYPE`."""
+    """`name%TYPE` or `name%ROWTYPE`, or an array of it."""
 
     name: Name
     is_row: bool
+    is_array: bool = False
 
 
 class Variable(msgspec.Struct, frozen=True, kw_only=True):

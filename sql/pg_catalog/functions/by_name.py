@@ -4,11 +4,13 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
-from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
 from dsdb.sql.catalog.options.tablespaces import tablespace_named
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
+from dsdb.sql.parse.parser import parse_type
+from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.pg_catalog.catalog_view import UTF8, CatalogView, find_composite
 from dsdb.sql.pg_catalog.functions.definitions import (
     get_constraintdef,
@@ -35,6 +37,7 @@ from dsdb.sql.session.commands.sequences import current_value, last_value
 from dsdb.sql.session.commands.transaction_ids import current_id, id_if_assigned
 from dsdb.sql.types.builtin.networks import INET
 from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.types.type_ids import type_modifier
 from dsdb.storage.datum import Datum
 
 
@@ -61,6 +64,22 @@ def _id_or_null(kind: str) -> Callable[[CatalogView, str], int | None]:
             return None
 
     return find
+
+
+def _modifier_or_null(view: CatalogView, text: str) -> int | None:
+    if _id_or_null("regtype")(view, text) is None:
+        return None
+    try:
+        type_ = type_from(parse_type(text), view.names.type)
+    except SqlError:
+        return -1  # only the catalogue has this type
+    return -1 if type_.has_domain else type_modifier(type_)
+
+
+def _base_type(view: CatalogView, oid: int) -> int | None:
+    if (found := view.user_type(oid)) is not None:
+        return oid if found.domain is None else type_oid(found.base)
+    return None if view.type_text(oid) in ("-", "???") else oid
 
 
 def _setting(view: CatalogView, name: str, is_optional: bool = False) -> str | None:
@@ -126,6 +145,7 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "lastval": lambda view: last_value(view.execution),
     "obj_description": object_comment,
     "pg_backend_pid": lambda view: view.execution.session.pid,
+    "pg_basetype": _base_type,
     "pg_blocking_pids": lambda view, pid: view.blockers.get(pid, ()),
     "pg_char_to_encoding": lambda _, name: UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
     "pg_encoding_to_char": lambda _, number: "UTF8" if number == UTF8 else "",
@@ -147,6 +167,7 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_trigger_depth": lambda view: 0 if (nesting := view.execution.attempt.nesting) is None else nesting.trigger_depth,
     "system_timestamp": _timestamp,
     **{f"to_{kind}": _id_or_null(kind) for kind in OBJECT_KINDS},
+    "to_regtypemod": _modifier_or_null,
     "current_query": lambda view: view.execution.session.query_text,
     "pg_client_encoding": lambda view: view.execution.session.setting("client_encoding"),
     **dict.fromkeys(("pg_postmaster_start_time", "pg_conf_load_time"), lambda view: view.execution.services.started_us),

@@ -23,7 +23,7 @@ from dsdb.sql.routines.plpgsql.code import Step, at_place, awaiting, joined
 from dsdb.sql.routines.plpgsql.queries import Expression, Query
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Level, Scope, Variable
 from dsdb.sql.routines.plpgsql.variables import variable_target
-from dsdb.sql.types.sql_type import REFCURSOR, UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import REFCURSOR, UNKNOWN, SqlType, array_of
 
 NAMES_MAX = 2_000
 """Variables in scope at one place.  Finding one takes time for each."""
@@ -118,6 +118,9 @@ def _resolved(written: syntax.Sql | syntax.CopiedType, scope: Scope) -> SqlType:
     assert unit.binder is not None
     if isinstance(written, syntax.Sql):
         lookup = partial(_named, written)
+    elif written.is_array:
+        copied = _resolved(syntax.CopiedType(written.name, written.is_row), scope)
+        return copied if copied.is_array or copied.is_unknown else array_of(copied)
     elif written.is_row:
         lookup = partial(_row_type, written.name)
     elif (found := scope.find(written.name.parts)) is not None and not found.fields:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.condition_names import RaisedError, codes_of, condition_error, is_sqlstate
 from dsdb.sql.errors import NullNotAllowedError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.plpgsql import syntax
@@ -10,7 +11,7 @@ from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Scope
 from dsdb.sql.routines.plpgsql.variables import scalar_target
 from dsdb.sql.session.state.result import Notice
-from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
+from dsdb.sql.types.sql_type import BIGINT, BOOL, OID, TEXT
 
 _DEFAULT_CODES = {"exception": RaisedError.sqlstate, "warning": "01000"}
 _FIELDS = ("column", "constraint", "datatype", "table", "schema")
@@ -92,12 +93,15 @@ def compile_assert(statement: syntax.Assert, scope: Scope) -> CompiledStatement:
 def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> CompiledStatement:
     """Compile GET DIAGNOSTICS."""
     items = [(scalar_target(name, scope), item) for name, item in statement.items]
+    routine_id = scope.unit.call.routine.routine_id
 
     async def diagnostics(run: Activation) -> None:
         error = _handled_error(run, "GET STACKED DIAGNOSTICS") if statement.is_stacked else None
         for assign, item in items:
             if item == "row_count":
                 await assign(run, BIGINT, run.row_count)
+            elif item == "pg_routine_oid":
+                await assign(run, OID, routine_id and object_oid(routine_id))
             elif error is None or item == "pg_context":
                 await assign(run, TEXT, "\n".join(run.stack()))
             elif item == "pg_exception_context":

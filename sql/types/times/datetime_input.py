@@ -48,7 +48,7 @@ _WEEKDAYS = {*DAY_NAMES, *(name[:3] for name in DAY_NAMES), "tues", "weds", "thu
 _LABELS = {"y": "year", "m": "month", "d": "day", "h": "hour", "mm": "minute", "s": "second", "t": "time"}
 _LABELS |= dict.fromkeys(("j", "jd", "julian"), "julian")
 """Words that say what the next field is."""
-_SPECIALS = ("epoch", "infinity", "-infinity")
+_SPECIALS = ("epoch", "infinity", "+infinity", "-infinity")
 _WORDS = {*_MONTHS, *_WEEKDAYS, *_LABELS, *_SPECIALS, *CLOCK_WORDS, "am", "pm", "ad", "bc", "at", "on", "dst", "allballs"}
 _NUMBER_END = 2**31
 _OFFSET = re.compile(r"([+-])(\d{0,99})(?::(\d{0,99})(?::(\d{0,99}))?)?(.*)", re.ASCII)

@@ -31,7 +31,7 @@ from dsdb.storage.datum import DAY_MICROSECONDS, Datum, Interval
 with deferrable_imports():
     from dsdb.sql.types.times.interval_input import read_interval
 
-_SPECIAL_SIGNS = {"epoch": 0, "infinity": 1, "-infinity": -1}
+_SPECIAL_SIGNS = {"epoch": 0, "infinity": 1, "+infinity": 1, "-infinity": -1}
 _ISO = re.compile(r"\d{4}-\d\d-\d\d(?:[ T](?:[01]\d|2[0-3]):\d\d:\d\d(?:\.\d{1,6})?(?:Z|[+-](?:0\d|1[0-5])(?::[0-5]\d)?)?)?", re.ASCII)
 _EPOCH = datetime.datetime(1970, 1, 1)
 _MICROSECOND = datetime.timedelta(microseconds=1)

@@ -167,14 +167,14 @@ MERGE INTO t USING t ON true WHEN MATCHED THEN DELETE;
 42712 name "t" specified more than once
 detail: The name is used both as MERGE target table and data source.
 
-CREATE VIEW w AS SELECT * FROM t;
+CREATE VIEW w AS SELECT DISTINCT * FROM t;
 ---
 CREATE VIEW
 
 MERGE INTO w USING s ON true WHEN MATCHED THEN DELETE;
 ---
 0A000 cannot execute MERGE on relation "w"
-detail: This operation is not supported for views.
+detail: Views containing DISTINCT are not automatically updatable.
 
 BEGIN READ ONLY; MERGE INTO t USING s ON true WHEN MATCHED THEN DELETE;
 ---

@@ -18,7 +18,7 @@ from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.deparse.extension_members import mark_extension_members, write_out_operators
 from dsdb.sql.bind.definitions.deparse.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.definitions.deparse.operand_types import annotate_types
-from dsdb.sql.bind.definitions.deparse.query_names import branches_of, put_item_names, put_output_names, put_sort_keys
+from dsdb.sql.bind.definitions.deparse.query_names import branches_of, put_item_names, put_output_names, put_sort_keys, remove_qualifiers
 from dsdb.sql.bind.definitions.deparse.table_names import TableRenamer, aliased, put_written_names, qualified_column
 from dsdb.sql.bind.definitions.operators import is_visible
 from dsdb.sql.bind.definitions.queries import bind_definition, row_scope
@@ -179,7 +179,11 @@ class Display(NamedTuple):
     def query(self, view: TableDescriptor) -> str:
         """Show the query of a view."""
         tree = self._named(view_query(view, self.names), lambda copy, binder: bind_definition(copy, None, binder), TEXT)
-        return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
+        if self.style is not Style.PLAIN:
+            tree = _with_output_names(tree, view)
+            if self.session is not None and not self.session.settings.postgres.qualifies_all_columns:
+                remove_qualifiers(tree)
+        return query_text(tree, self.style)
 
     def body(self, routine: RoutineDescriptor) -> str:
         """Show a standard body: RETURN … or BEGIN ATOMIC … END."""

@@ -89,6 +89,26 @@ def _can_repeat(value: exp.Expr) -> bool:
     return find(value, exp.Select) is None and all(each.table for each in columns) and bool(columns or find(value, exp.Anonymous))
 
 
+def remove_qualifiers(query: exp.Expr) -> None:
+    """Remove the table's name from the columns of a query with one item in FROM.  Sub-queries keep it."""
+    if not isinstance(query, exp.Select) or len(items := list(_items(query))) != 1:
+        return
+    # As a sort key, such a name alone would mean the output.
+    shadowed = {each.alias for each in query.expressions if not (isinstance(each.this, exp.Column) and each.this.name == each.alias)}
+    for node in list(query.walk(prune=lambda each: each is not query and isinstance(each, exp.Select | exp.Values))):
+        if isinstance(node, exp.Column) and node.table == _name_of(items[0]) and not node.is_star:
+            if node.name not in shadowed or not _is_sort_key(node):
+                node.set("this", identifier(node.name))
+                node.set("table", None)
+                node.set("db", None)
+
+
+def _is_sort_key(node: exp.Expr) -> bool:
+    while isinstance(node.parent, exp.Paren | exp.Tuple):
+        node = node.parent
+    return isinstance(node.parent, exp.Ordered) or node.arg_key in ("on", "partition_by")
+
+
 def put_item_names(root: exp.Expr, outer: Set[str]) -> None:
     """Give the items of FROM unique names, and spell out NATURAL joins and implied columns.  outer: names from outside the tree."""
     if find(root, exp.Select) is None or any(isinstance(node, (*WRITES, exp.Lock)) for node in walk(root)):

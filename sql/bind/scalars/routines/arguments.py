@@ -8,6 +8,7 @@ from typing import ClassVar, NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.functions import BY_NAME
@@ -46,6 +47,14 @@ ARGUMENT_NAMES: dict[str, dict[str, str | None]] = {
     for function, arguments in _ARGUMENTS.items()
 }
 """For each built-in function, PostgreSQL's names of its arguments in their order, each with the text of its default if it has one."""
+_AFTER_PATTERN = {
+    **{f"regexp_{name}": "flags" for name in ("like", "match", "matches", "split_to_array", "split_to_table")},
+    "regexp_count": "start flags",
+    "regexp_instr": "start N endoption flags subexpr",
+    "regexp_substr": "start N flags subexpr",
+    "regexp_replace": "replacement start N flags",
+}
+"""The names after `string` and `pattern`.  They have no defaults, so calls by position do not need them."""
 
 
 class ParsedCall(NamedTuple):
@@ -120,7 +129,12 @@ def by_position(call: ParsedCall) -> list[exp.Expr] | None:
     arguments = [*call.arguments[:-1], exp.Variadic(this=copy_of(call.arguments[-1]))] if call.is_variadic else list(call.arguments)
     function = call.parts[-1]
     named, arguments = dict(zip(call.names, arguments[call.unnamed :])), arguments[: call.unnamed]
-    for name, default in list(ARGUMENT_NAMES.get(function, {}).items())[call.unnamed :]:
+    known = ARGUMENT_NAMES.get(function, {})
+    if named and function in _AFTER_PATTERN:
+        note_since(6)
+        lacks_start = function == "regexp_replace" and len(call.arguments) == 4 and "flags" in named
+        known = dict.fromkeys(["string", "pattern", *("replacement flags" if lacks_start else _AFTER_PATTERN[function]).split()])
+    for name, default in list(known.items())[call.unnamed :]:
         if name in named:
             arguments.append(named.pop(name))
         elif default is not None and (named or (function in BY_NAME and not any(each.takes(len(arguments)) for each in BY_NAME[function]))):
