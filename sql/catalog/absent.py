@@ -1,4 +1,4 @@
-"""The one list of what PostgreSQL 15 has and dsdb lacks, by reason.  Errors quote it, and the manual's page is made from it.
+"""The one list of what PostgreSQL has and dsdb lacks, by reason.  Errors quote it, and the manual's page is made from it.
 
 `absent.txt` has a paragraph for each reason:
 

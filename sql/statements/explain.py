@@ -90,7 +90,7 @@ class ExplainPlan:
         if isinstance(inner, QueryPlan):
             execution.parameters = (*[None] * self._unbound, *execution.parameters)
             await inner.fetch_values(execution)
-            tree = await inner.tree(execution)
+            tree = await (inner.generic_tree if self._unbound else inner.tree)(execution)
             analysis = _Analysis(tree)
             if options.analyze:
                 if not inner.is_writing and (inner.sleeps or tree.in_duckdb is not None):

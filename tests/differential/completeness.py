@@ -31,7 +31,9 @@ LIST, PAGE = ROOT / "sql" / "catalog" / LIST_FILE, ROOT / "docs/sql/absent.md"
 NOT_YET = "dsdb does not have them yet."
 OF_EXTENSIONS = "functions of extensions"
 """The kind that PostgreSQL's catalogue does not list.  A name leaves it when dsdb gets the function."""
-KINDS = ("relations", "types", "functions", "calls", OF_EXTENSIONS, "settings", "roles")
+NEWER = "newer functions"
+"""The kind that only PostgreSQL 18 has."""
+KINDS = ("relations", "types", "functions", NEWER, "calls", OF_EXTENSIONS, "settings", "roles")
 _LINE_LENGTH = 140
 _SPECIAL_CALLS = frozenset({"session_user", "json_to_record", "json_to_recordset", "jsonb_to_record", "jsonb_to_recordset"})
 """Functions that have a syntax of their own, or stand only in FROM."""
@@ -74,6 +76,17 @@ def _lacks_call(ours: Connection, schema: str, name: str, types: Sequence[str]) 
     return False
 
 
+def listed_names(kind: str) -> set[str]:
+    """Return the names of one kind that the list has now."""
+    return {name for each in absent() for name in each.names.get(kind, ())}
+
+
+def lacking_newer(programs: Path) -> set[str]:
+    """Return the functions that dsdb lacks, and PostgreSQL has gained since 15.  programs: the folder of version 18."""
+    with run_postgres(programs) as target, psycopg.connect(target) as postgres:
+        return {name for name, *_ in postgres.execute(_FUNCTIONS) if not has_function(name)} - listed_names("functions")
+
+
 def lacking(ours: Connection, postgres: Connection) -> dict[str, set[str]]:
     """Return the names of all that dsdb lacks, by kind."""
     relations = [{(schema, name) for schema, name, *_ in side.execute(_RELATIONS)} for side in (ours, postgres)]
@@ -89,7 +102,7 @@ def lacking(ours: Connection, postgres: Connection) -> dict[str, set[str]]:
         "types": _names(postgres, _TYPES) - types,
         "functions": {name for name, *_ in functions if not has_function(name)},
         "calls": {f"{name}({','.join(given)})" for schema, name, given in plain if _lacks_call(ours, schema, name, given)},
-        OF_EXTENSIONS: {name for each in absent() for name in each.names.get(OF_EXTENSIONS, ()) if not has_function(name)},
+        **{kind: {name for name in listed_names(kind) if not has_function(name)} for kind in (NEWER, OF_EXTENSIONS)},
         "settings": _names(postgres, settings) - _names(ours, settings),
         "roles": _names(postgres, _ROLES) - _names(ours, _ROLES),
     }
@@ -143,6 +156,7 @@ catalogue writes this page (`python -m tests.differential.completeness`), and a 
 
 A call of an absent function gives `0A000` with the reason. *Calls* are the absent overloads of functions that exist. The functions behind
 operators, casts, indexes, aggregates and the binary forms of types, such as `btint4cmp` and `textrecv`, are absent too, and not listed.
+*Newer functions* are those of [PostgreSQL 16 to 18](../guides/postgresql.md#features-of-postgresql-16-to-18).
 """
 
 

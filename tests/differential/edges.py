@@ -14,6 +14,7 @@ from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.times.time_format import parse_interval
 from dsdb.storage.encoding.row_arrow import INTERVAL_MICROSECONDS_MAX
+from tests.differential.postgres import IS_NEWER
 from tests.differential.queries import Query
 
 LEFT_OUT = {
@@ -48,6 +49,14 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     ),
 )
 """Known differences between evaluators: a pattern of "evaluator: name: SQLSTATE by key for the other SQLSTATE", and the reason."""
+if IS_NEWER:
+    LEFT_OUT_CALLS += (
+        (r"PostgreSQL: \*\(.*interval.*: 22008 for value", "dsdb has no infinite intervals"),
+        (r"PostgreSQL: (extract|date_part)(?=.*quarter).*interval.*: value for value", "indexes hold the quarters of version 15"),
+        (r"PostgreSQL: cast jsonb to .*: 22023 for value", "a cast of JSON's null is an error, as in version 15"),
+        (r"PostgreSQL: make_interval.*: 22008 for 22003", "both refuse so many seconds"),
+        (r"PostgreSQL: date_(add|subtract).*: 22023 for value", "PostgreSQL takes almost any text with a digit for a POSIX time zone"),
+    )
 
 
 def is_left_out(name: str, way: str, mine: str = "", theirs: str = "") -> bool:

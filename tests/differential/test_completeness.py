@@ -3,6 +3,7 @@
 import pytest
 
 from dsdb.sql.catalog.absent import Absent, absent
+from tests.clients.install import find_newer
 from tests.differential import completeness
 from tests.differential.postgres import NoPostgresError
 
@@ -14,7 +15,12 @@ def test_the_manual_has_the_list() -> None:
 
 
 def test_no_listed_function_exists() -> None:
-    names = [name for each in absent() for kind in ("functions", completeness.OF_EXTENSIONS) for name in each.names.get(kind, ())]
+    names = [
+        name
+        for each in absent()
+        for kind in ("functions", completeness.NEWER, completeness.OF_EXTENSIONS)
+        for name in each.names.get(kind, ())
+    ]
     assert not list(filter(completeness.has_function, names)), _MEND
 
 
@@ -33,3 +39,10 @@ def test_all_that_postgres_has_exists_or_is_listed() -> None:
         pytest.skip(str(error))
     assert not faults, "\n".join(faults)
     assert completeness.list_text(absent()) == completeness.list_text(listed), _MEND
+
+
+@pytest.mark.long
+def test_each_function_of_postgres_18_exists_or_is_listed() -> None:
+    if (programs := find_newer()) is None:
+        pytest.skip("PostgreSQL 18 is not installed")
+    assert completeness.lacking_newer(programs) == completeness.listed_names(completeness.NEWER)

@@ -22,7 +22,7 @@ from psycopg.pq.abc import PGresult
 
 from dsdb.testing.server import Server
 from tests.differential.evaluators import quoted
-from tests.differential.postgres import run_postgres
+from tests.differential.postgres import IS_NEWER, run_postgres
 
 
 class Known(NamedTuple):
@@ -122,7 +122,7 @@ CALLS = {
     "has_table_privilege('texts', {})": ("select, insert",),
 }
 """Calls that read a text, with samples of it."""
-KNOWN = (
+KNOWN: tuple[Known, ...] = (
     Known("TIME ZONE|TimeZone|make_timestamptz", "", "dsdb", "PostgreSQL takes any characters for the name of a zone in POSIX's form"),
     Known("ltxtquery", "[^\0-\x7f]", "dsdb", "PostgreSQL drops the rest from a character beyond ASCII that is no letter"),
     Known("ltxtquery", "[\t\n\r]|[^\0-\x7f]", "PostgreSQL", "after a word, it takes no other blank than the space"),
@@ -136,6 +136,8 @@ KNOWN = (
     Known("int2vector", "[\t\n\r]", "PostgreSQL", "after a number, it takes no other blank than the space"),
     Known("to_number", "[^\0-\x7f]", "", "PostgreSQL spends a digit of the format on each byte of another character"),
 )
+if IS_NEWER:
+    KNOWN += (Known("tsvector|tsquery", r"[^\S\x00-\x7f]", "", "blanks outside ASCII separate lexemes, as in PostgreSQL 15"),)
 
 BLANKS = "\x1c\x1d\x1e\x1f\x85\xa0\u1680\u2003\u2028\u2029\u202f\u205f\u3000\u200b\ufeff \t\n\r"
 """Those of `str.isspace` and `str.splitlines`, two that only look like them, and ASCII's, without the two that PostgreSQL 15 takes only

@@ -82,7 +82,7 @@ def choose_overload(name: str, arguments: Sequence[Scalar], position: int | None
     if name in BY_NAME:
         takes = ", ".join(f"{name}({', '.join(overload.arguments)})" for overload in BY_NAME[name][:4])
         raise no_such_function(name, arguments, position, f"there is {takes}")
-    if (reason := why_absent(name, "functions", "functions of extensions")) is not None:
+    if (reason := why_absent(name, "functions", "newer functions", "functions of extensions")) is not None:
         raise FeatureNotSupportedError(f"the function {name} is not supported", detail=reason, position=position)
     if name.removesuffix("_auto") in ("read_parquet", "read_csv", "read_json", "read_arrow", "read_xlsx"):
         example = f"{name.removesuffix('_auto')}('part-*')"

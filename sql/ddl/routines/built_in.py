@@ -20,6 +20,7 @@ from dsdb.sql.catalog.code.triggers import BUILT_IN_FUNCTIONS
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES
 from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, Overload, Volatility
+from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.functions.operator_functions import ESTIMATORS, OPERATOR_FUNCTIONS
 from dsdb.sql.types.builtin.ranges import RANGE_FAMILIES
 from dsdb.sql.types.function_names import WITH_MODIFIER, function_prefix
@@ -55,6 +56,7 @@ _SIGNATURES = {
         unnest(anymultirange):*anyrange unnest(tsvector):*record pg_snapshot_xip(pg_snapshot):*xid8
         txid_snapshot_xip(txid_snapshot):*int8""",
     Volatility.STABLE: """
+        jsonb_populate_record_valid(anyelement,jsonb):bool pg_input_error_info(text,text):record pg_input_is_valid(text,text):bool
         _pg_index_position(oid,int2):int4 aclexplode(text[]):*record array_to_json(anyarray):json array_to_json(anyarray,bool):json
         current_database():name current_schema():name current_schemas(bool):name[] current_user():name
         generate_series(timestamptz,timestamptz,interval):*timestamptz json_build_array():json json_build_array(each...):json
@@ -75,6 +77,7 @@ _SIGNATURES = {
         connectby(text,text,text,text,int4,text):*record connectby(text,text,text,text,text,int4):*record
         connectby(text,text,text,text,text,int4,text):*record""",
     Volatility.VOLATILE: """
+        array_sample(anyarray,int4):anyarray array_shuffle(anyarray):anyarray random_normal(float8,float8):float8
         pg_partition_ancestors(regclass):*regclass pg_partition_tree(regclass):*record pg_sleep_for(interval):void
         pg_create_logical_replication_slot(name,name,bool,bool):record pg_replication_slot_advance(name,pg_lsn):record
         pg_control_checkpoint():record pg_control_system():record
@@ -85,6 +88,7 @@ _SIGNATURES = {
 _SINCE = dict.fromkeys(("dsdb_leaseholder", "pg_control_checkpoint", "pg_control_system", "pg_snapshot_xip", "txid_snapshot_xip"), 5)
 """Later functions get later oids, so that released ones keep theirs."""
 _SINCE |= dict.fromkeys(EXTENSIONS["tablefunc"].functions.split(), 5)
+_SINCE |= dict.fromkeys(NEWER_FUNCTIONS, 6)
 _SIGNATURE = re.compile(r"(\w+)\((.*?)(\.\.\.)?\):(\*?)(.+)")
 _TAKES_NULL = re.compile(r".*(_build_|populate_|_to_record).*|\w+(?<!multi)range|string_to_table|pg_collation_for|dsdb_leaseholder")
 _FIRST_OID = 8_000

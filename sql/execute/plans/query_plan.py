@@ -41,7 +41,14 @@ from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.resources.planning_work import TOKEN_CHARS, plan_once
-from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_short, is_statement_heavy, mark_statement, run_in_thread_if_heavy
+from dsdb.sql.resources.worker_thread import (
+    SYNCHRONOUS_CHARS_MAX,
+    are_short,
+    is_statement_heavy,
+    mark_statement,
+    run_in_thread,
+    run_in_thread_if_heavy,
+)
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.session.context.execution import Execution
@@ -168,7 +175,11 @@ class QueryPlan:
         with spending(Purpose.PLANNING):
             return await plan_once(self, partial(self._known_tree, execution), make, keep, tokens, is_long=is_long)
 
-    def _options(self, execution: Execution) -> Options:
+    async def generic_tree(self, execution: Execution) -> CompiledTree:
+        """Return operators that are planned without a look at the parameters, as for heavy ones."""
+        return await run_in_thread(CompiledTree, self.query, self._options(execution, hides_values=True))
+
+    def _options(self, execution: Execution, *, hides_values: bool = False) -> Options:
         statistics_of = execution.services.statistics.of
         (executor, may_approximate), uses_indexes, reads_past, is_heavy = _tree_key(execution)
         known = {each.table.table_id: statistics_of(each.table) for each in self.query.sources if each.is_stored and each.tree is None}
@@ -178,7 +189,9 @@ class QueryPlan:
             """Planning may run in a thread, where it must not start the survey of a partition."""
             return known[table.table_id] if table.table_id in known else peek(table)
 
-        return Options(Executor(executor), uses_indexes, reads_past, of_table, execution.parameters, may_approximate, is_heavy=is_heavy)
+        return Options(
+            Executor(executor), uses_indexes, reads_past, of_table, execution.parameters, may_approximate, is_heavy=is_heavy or hides_values
+        )
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
         """Return the operators of an earlier run with similar values, unless statistics have changed since."""

@@ -16,6 +16,7 @@ _ANALYZE_OPTIONS = word_set("verbose skip_locked buffer_usage_limit")
 _VACUUM_OPTIONS = _ANALYZE_OPTIONS | word_set("analyze full freeze disable_page_skipping index_cleanup process_toast truncate parallel")
 _VACUUM_OPTIONS |= word_set("process_main skip_database_stats only_database_stats")
 """All but `analyze` concern how PostgreSQL stores rows, and have no effect."""
+_NO_SWITCHES = word_set("index_cleanup parallel buffer_usage_limit")
 
 
 class AnalyzeStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,9 +52,7 @@ def parse_vacuum(parser: Parser) -> AnalyzeStatement:
 
 
 def _switches(options: dict[str, str]) -> dict[str, bool]:
-    return {
-        name: switch_of(name, value) for name, value in options.items() if name not in ("index_cleanup", "parallel", "buffer_usage_limit")
-    }
+    return {name: switch_of(name, value) for name, value in options.items() if name not in _NO_SWITCHES}
 
 
 def _tables(parser: Parser) -> tuple[tuple[TableName, tuple[str, ...]], ...]:

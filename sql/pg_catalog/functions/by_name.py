@@ -6,6 +6,7 @@ from typing import Any
 from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
 from dsdb.sql.catalog.options.tablespaces import tablespace_named
+from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
@@ -79,6 +80,8 @@ def _modifier_or_null(view: CatalogView, text: str) -> int | None:
 def _base_type(view: CatalogView, oid: int) -> int | None:
     if (found := view.user_type(oid)) is not None:
         return oid if found.domain is None else type_oid(found.base)
+    if oid in OWN_TYPE_NAMES and (domain := INFORMATION_DOMAINS.get(OWN_TYPE_NAMES[oid][1])) is not None:
+        return type_oid(domain.base)
     return None if view.type_text(oid) in ("-", "???") else oid
 
 

@@ -177,7 +177,7 @@ class Describer:
         values, total = self._facts.values, len(scan.pruning.tree.leaves)
         if values is None or (scan.is_correlated and scan.pruning.conditions):
             node = self._above("Append", [scan.sample], parameters)
-            node.details["Partitions"] = f"of {total}, those for each outer row; one is shown"
+            node.details["Partitions"] = f"of {total}, those for {'the parameters' if values is None else 'each outer row'}; one is shown"
             node.children[0].counts = None
             return node
         leaves = scan.pruning.leaves(values)

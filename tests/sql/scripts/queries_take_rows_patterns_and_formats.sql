@@ -78,7 +78,7 @@ SELECT 1
 
 SELECT to_date('3 UTC', 'WW TZ');
 ---
-0A000 formatting field "TZ" is only supported in to_char
+22007 cannot calculate day of year without year information
 
 SELECT to_date('2020-13-01', 'YYYY-MM-DD');
 ---
@@ -198,8 +198,9 @@ hint: there is avg(interval), avg(int2), avg(int4), avg(int8)
 
 SELECT max((a, id)) FROM r;
 ---
-42883 function max(record) does not exist
-hint: Use ORDER BY with LIMIT 1.
+max
+(,3)
+SELECT 1
 
 SELECT (a, id) AS x FROM r ORDER BY x;
 ---

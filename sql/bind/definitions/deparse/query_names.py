@@ -93,14 +93,16 @@ def remove_qualifiers(query: exp.Expr) -> None:
     """Remove the table's name from the columns of a query with one item in FROM.  Sub-queries keep it."""
     if not isinstance(query, exp.Select) or len(items := list(_items(query))) != 1:
         return
+    if isinstance(items[0], exp.Subquery) and isinstance(items[0].unnest(), exp.Table):
+        return  # a join with an alias
     # As a sort key, such a name alone would mean the output.
     shadowed = {each.alias for each in query.expressions if not (isinstance(each.this, exp.Column) and each.this.name == each.alias)}
     for node in list(query.walk(prune=lambda each: each is not query and isinstance(each, exp.Select | exp.Values))):
-        if isinstance(node, exp.Column) and node.table == _name_of(items[0]) and not node.is_star:
-            if node.name not in shadowed or not _is_sort_key(node):
-                node.set("this", identifier(node.name))
-                node.set("table", None)
-                node.set("db", None)
+        is_own = isinstance(node, exp.Column) and node.table == _name_of(items[0]) and not node.is_star
+        if is_own and not (node.name in shadowed and _is_sort_key(node)):
+            node.this.set("quoted", True)  # so that "user" does not become the keyword
+            node.set("table", None)
+            node.set("db", None)
 
 
 def _is_sort_key(node: exp.Expr) -> bool:
