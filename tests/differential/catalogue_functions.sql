@@ -104,7 +104,7 @@ SELECT sind('NaN'), tand('NaN'), cotd('NaN'), sind('-0'), cotd('-0'), atand('Inf
 SELECT asind(2);
 SELECT cosd('Infinity');
 SELECT x, pg_size_bytes(x) FROM unnest('{1," 1.5 kb ",-.5,2e3MB,"7 Bytes",1.PB}'::text[]) x;
-SELECT pg_size_bytes('1 B');
+SELECT pg_size_bytes('1 byte');
 SELECT pg_size_bytes('9000 PB');
 SELECT x, pg_size_pretty(x) FROM unnest('{0,10.50,10239.9,10240,-20971519.5,1e30}'::numeric[]) x;
 SELECT pg_size_pretty(sum(n)) FROM generate_series(1::bigint, 1000) n;

@@ -18,7 +18,7 @@ from tests.differential.edges import is_beyond_arrow, is_left_out, is_newer_buck
 from tests.differential.evaluators import REFUSED, STATEMENT_EXPRESSIONS, Answer, ByKey, Cell, Constants, InPostgres, OverRows, Tables
 from tests.differential.every_call import Case, calls, casts, comparisons, edge_rows, text_rows
 from tests.differential.peers import EXECUTORS, Dsdb, Postgres
-from tests.differential.postgres import run_postgres
+from tests.differential.postgres import IS_NEWER, run_postgres
 
 _TOLERANCES = {TypeName.REAL: 1e-6, TypeName.DOUBLE: 1e-13, TypeName.DECIMAL: 1e-15}
 """Relative tolerances.  C libraries differ in the last digits of sines, and databases in those of quotients."""
@@ -107,6 +107,8 @@ class Comparison:
             return "refused"
         if type_ is None and theirs.value is None and not theirs.sqlstate:
             return "same"  # an error that affects every row is found before any row is read, even if all values are NULL
+        if IS_NEWER and way == "PostgreSQL" and "quarter" in case.sql and "interval" in case.name and str(theirs.value).startswith("-"):
+            return "left out"  # version 18 changed the quarter of a negative interval, but indexes hold the old one
         return "left out" if is_left_out(case.name, way, mine.sqlstate, theirs.sqlstate) else "different"
 
 

@@ -52,7 +52,6 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
 if IS_NEWER:
     LEFT_OUT_CALLS += (
         (r"PostgreSQL: \*\(.*interval.*: 22008 for value", "dsdb has no infinite intervals"),
-        (r"PostgreSQL: (extract|date_part)(?=.*quarter).*interval.*: value for value", "indexes hold the quarters of version 15"),
         (r"PostgreSQL: cast jsonb to .*: 22023 for value", "a cast of JSON's null is an error, as in version 15"),
         (r"PostgreSQL: make_interval.*: 22008 for 22003", "both refuse so many seconds"),
         (r"PostgreSQL: date_(add|subtract).*: 22023 for value", "PostgreSQL takes almost any text with a digit for a POSIX time zone"),

@@ -3,6 +3,7 @@
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.types.sql_type import BIGINT, BYTEA, INT, SMALLINT
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
@@ -81,9 +82,9 @@ def _bind_case(node: exp.Expr, binder: Binder) -> Scalar:
     return case_of(zip(conditions, values), values[-1], type_, nullable=any(map(nullable_of, values)))
 
 
-_FROM_BYTEA = {TypeName.SMALLINT: "AS_INT2", TypeName.INT: "AS_INT4", TypeName.BIGINT: "AS_INT8"}
-_CAST_CALLS = {(TypeName.BYTEA, name): call for name, call in _FROM_BYTEA.items()}
-_CAST_CALLS |= {(name, TypeName.BYTEA): "AS_BYTEA" for name in _FROM_BYTEA}
+_FROM_BYTEA = {SMALLINT.name: "AS_INT2", INT.name: "AS_INT4", BIGINT.name: "AS_INT8"}
+_CAST_CALLS = {(BYTEA.name, name): call for name, call in _FROM_BYTEA.items()}
+_CAST_CALLS |= {(name, BYTEA.name): "AS_BYTEA" for name in _FROM_BYTEA}
 """The functions of some casts, by source and target."""
 
 
