@@ -3,7 +3,6 @@
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.types.sql_type import BIGINT, BYTEA, INT, SMALLINT
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
@@ -44,6 +43,7 @@ from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import (
+    BIGINT,
     BIT,
     BYTEA,
     DATE,
@@ -51,13 +51,13 @@ from dsdb.sql.types.sql_type import (
     INTERVAL,
     NAME,
     NUMERIC,
+    SMALLINT,
     TEXT,
     TIME,
     TIMESTAMP,
     UNKNOWN,
     VARBIT,
     SqlType,
-    TypeName,
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text

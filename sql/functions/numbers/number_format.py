@@ -21,8 +21,8 @@ from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.short_decimals import DIGITS_MAX, by_rounding, forms_of
-from dsdb.sql.text.names import quoted_text
 from dsdb.sql.text.characters import BLANKS, ascii_upper
+from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.duckdb_operands import Operand, constant_operand, literal_of
 from dsdb.sql.types.sql_type import INT
