@@ -390,8 +390,9 @@ def _locale(connection: "Connection") -> str:
     """Return `Manifest.locale` of the connection's database."""
     if _is_early_release(connection):
         return ""
-    of_icu = "coalesce(to_json(d) ->> 'datlocale', to_json(d) ->> 'daticulocale')"  # its name depends on postgres_version
-    query = f"SELECT datcollate, {of_icu} FROM pg_database d WHERE datname = current_database() AND datcollversion IS NOT NULL"
+    [(version,)] = connection.execute("SELECT current_setting('postgres_version', true)").fetchall()
+    of_icu = "daticulocale" if version in (None, "15") else "datlocale"
+    query = f"SELECT datcollate, {of_icu} FROM pg_database WHERE datname = current_database() AND datcollversion IS NOT NULL"
     for collate, icu_locale in connection.execute(query).fetchall():
         return f"LOCALE {quoted_text(collate)}" if icu_locale is None else f"LOCALE_PROVIDER icu ICU_LOCALE {quoted_text(icu_locale)}"
     return ""

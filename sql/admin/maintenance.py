@@ -34,14 +34,14 @@ class AnalyzePlan:
         self._skipped: list[Notice] = []
         for name, columns in statement.tables:
             table = find_table(name, binder.catalog, binder.session)
-            if not binder.access.owns(table.owner_id):
+            if not binder.access.maintains(table):
                 verb = "vacuum" if statement.is_vacuum else "analyze"
                 self._skipped.append(Notice(f'skipping "{table.name}" --- only its owner can {verb} it', "01000", "WARNING"))
                 continue
             for each in [table] if isinstance(name, OnlyName) else binder.catalog.family(table.table_id):
                 self._tables.append((each, frozenset(visible_column(each, column).column_id for column in columns) or _all_columns(each)))
         if not statement.tables:
-            owned = [table for table in binder.catalog.tables(binder.database.database_id) if binder.access.owns(table.owner_id)]
+            owned = [table for table in binder.catalog.tables(binder.database.database_id) if binder.access.maintains(table)]
             self._tables = [(table, _all_columns(table)) for table in owned]
 
     async def run(self, execution: Execution) -> Result:

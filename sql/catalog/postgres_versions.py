@@ -27,6 +27,12 @@ class PostgresVersion(NamedTuple):
     """Whether the catalogue has the tables, columns, roles, collations and settings of 18."""
     default_statistics_target: int | None
     """How attstattarget and stxstattarget show the default."""
+    has_maintain: bool
+    """Whether GRANT ALL gives MAINTAIN, and access control lists show it for owners."""
+    extension_versions: Mapping[str, str]
+    """Those that differ from `Extension.version`."""
+    reported_settings: tuple[str, ...]
+    """The settings that clients are told, besides those of all versions."""
 
 
 POSTGRES_15 = PostgresVersion(
@@ -38,16 +44,22 @@ POSTGRES_15 = PostgresVersion(
     defaults={},
     has_newer_catalog=False,
     default_statistics_target=-1,
+    has_maintain=False,
+    extension_versions={},
+    reported_settings=(),
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
     has_restrict_violation=True,
     names_not_null=True,
     qualifies_all_columns=False,
-    constants={"server_version": "18.0", "server_version_num": "180000"},
+    constants={"server_version": "18.0", "server_version_num": "180000", "scram_iterations": "4096"},
     defaults={"isolation_mode": "postgres", "search_path": '"$user", public', "xmin_type": "xid"},
     has_newer_catalog=True,
     default_statistics_target=None,
+    has_maintain=True,
+    extension_versions={"btree_gist": "1.8", "citext": "1.8", "ltree": "1.3", "pg_stat_statements": "1.12"},
+    reported_settings=("search_path", "scram_iterations"),
 )
 POSTGRES_VERSIONS = {"15": POSTGRES_15, "18": POSTGRES_18}
 """By the value of the setting.  The cluster setting stores the position."""

@@ -17,6 +17,7 @@ def _role(oid: int, name: str, *groups: RoleDescriptor) -> RoleDescriptor:
 
 
 CHECKPOINT = _role(4_544, "pg_checkpoint")
+MAINTAIN = _role(6_337, "pg_maintain")
 READ_ALL_DATA = _role(6_181, "pg_read_all_data")
 READ_ALL_STATS = _role(3_375, "pg_read_all_stats")
 SIGNAL_BACKEND = _role(4_200, "pg_signal_backend")
@@ -39,8 +40,15 @@ PREDEFINED_ROLES = (
     _role(4_570, "pg_write_server_files"),
 )
 """Ordered by name.  Those without a public constant permit things that dsdb lacks, or that every role may do."""
-PREDEFINED_BY_NAME = {role.name: role for role in PREDEFINED_ROLES}
-PREDEFINED_BY_ID = {role.role_id: role for role in PREDEFINED_ROLES}
+NEWER_ROLES = (
+    _role(6_304, "pg_create_subscription"),
+    MAINTAIN,
+    _role(6_392, "pg_signal_autovacuum_worker"),
+    _role(4_550, "pg_use_reserved_connections"),
+)
+"""Those that PostgreSQL 18 adds.  Only superusers create subscriptions."""
+PREDEFINED_BY_NAME = {role.name: role for role in PREDEFINED_ROLES + NEWER_ROLES}
+PREDEFINED_BY_ID = {role.role_id: role for role in PREDEFINED_ROLES + NEWER_ROLES}
 
 
 def check_not_predefined(role: RoleDescriptor) -> None:

@@ -18,7 +18,8 @@ from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.port import CatalogSnapshot
-from dsdb.sql.catalog.predefined_roles import PREDEFINED_ROLES, READ_ALL_DATA, WRITE_ALL_DATA
+from dsdb.sql.catalog.postgres_versions import PostgresVersion
+from dsdb.sql.catalog.predefined_roles import MAINTAIN, NEWER_ROLES, PREDEFINED_ROLES, READ_ALL_DATA, WRITE_ALL_DATA
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError
 
@@ -30,9 +31,11 @@ _ON_ALL_RELATIONS = {READ_ALL_DATA.role_id: Right.SELECT, WRITE_ALL_DATA.role_id
 """The rights of predefined roles on all tables, views and sequences.  These roles also have USAGE on all schemas."""
 
 
-def all_roles(catalog: CatalogSnapshot) -> tuple[RoleDescriptor, ...]:
-    """List the predefined roles, and then the stored ones."""
-    return (*PREDEFINED_ROLES, *catalog.roles())
+def all_roles(catalog: CatalogSnapshot, postgres: PostgresVersion) -> tuple[RoleDescriptor, ...]:
+    """List the predefined roles, and then the stored ones.  As PostgreSQL 15, newer ones are listed once they have members."""
+    stored = catalog.roles()
+    groups = {each.role_id for role in stored for each in role.member_of}
+    return (*PREDEFINED_ROLES, *[role for role in NEWER_ROLES if postgres.has_newer_catalog or role.role_id in groups], *stored)
 
 
 def acting_role(catalog: CatalogSnapshot, user: str) -> RoleDescriptor:
@@ -116,6 +119,8 @@ class Access:
         for role_id, rights in () if to_grant or found == EVERY_RIGHT else _ON_ALL_RELATIONS.items():
             if role_id in self.ids and not isinstance(held, DatabaseDescriptor | Member):
                 found |= Right.USAGE if isinstance(held, SchemaDescriptor) else rights
+        if not to_grant and found != EVERY_RIGHT and MAINTAIN.role_id in self.ids and isinstance(held, TableDescriptor):
+            found |= Right.MAINTAIN
         return found
 
     def granted(self, owner_id: int, grants: Iterable[Grant], column_id: int = 0, *, to_grant: bool = False, database_id: int = 0) -> Right:
@@ -199,6 +204,15 @@ class Access:
         """Check that the user owns an object, or the schema that it is in.  Raises InsufficientPrivilegeError."""
         if not self.owns(held.owner_id):
             raise InsufficientPrivilegeError(f"must be owner of {kind_of_owned(held)} {held.name}")
+
+    def maintains(self, held: Owned) -> bool:
+        """Tell whether the user may run ANALYZE, VACUUM, REINDEX, CLUSTER and REFRESH on a relation."""
+        return bool(self.rights(held) & Right.MAINTAIN)
+
+    def check_maintains(self, held: Owned) -> None:
+        """Check the same.  Raises InsufficientPrivilegeError."""
+        if not self.maintains(held):
+            self.check_owner(held)
 
     def check_language(self, language: str, database: DatabaseDescriptor) -> None:
         """Check that the user may give a database code in a language.  Raises InsufficientPrivilegeError."""

@@ -172,7 +172,8 @@ def plan_extension(statement: ExtensionStatement, binder: StatementBinder, graph
         place, access = place_of(editor.catalog, binder.session), Access(editor.catalog, binder.session.current_user)
         if statement.is_update:
             graph_of(place).find(ObjectName(kind="EXTENSION", parts=(name,))).check_owner(access)
-            return (Notice(f'version "{EXTENSIONS[name].version}" of extension "{name}" is already installed'),)
+            version = binder.session.settings.postgres.extension_versions.get(name, EXTENSIONS[name].version)
+            return (Notice(f'version "{version}" of extension "{name}" is already installed'),)
         extension = FORMER_EXTENSION if name == FORMER_EXTENSION.name else _available(name)
         if extension.is_built_in or any(each.name == name for each in InstalledExtension.every(place)):
             if not statement.if_not_exists:

@@ -221,7 +221,7 @@ class RefreshPlan:
         binder = self._binder.for_catalog(execution.catalog)
         view = binder.names.table(self._statement.name)
         self._check(view, binder.names)
-        binder.access.check_owner(view)
+        binder.access.check_maintains(view)
         with restricted_to(view.owner_id, execution):
             binder = binder.for_session(execution.session, execution.catalog)
             query = QueryPlan(binder.bind_view(view))
@@ -230,6 +230,7 @@ class RefreshPlan:
             raise ObjectInUseError(f'cannot change materialized view "{view.name}" while it is being refreshed')
         editor = draft_editor(execution)
         editor.replace_table(view, _replace(with_new_indexes(view), version=view.version + 1, is_populated=found is not None))
+        editor.excused.add(("table", view.table_id))
         check_changes(editor, execution.session)
         await add_to_draft(editor, execution)
         if found is not None:

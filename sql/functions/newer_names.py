@@ -6,7 +6,7 @@ _SYNTAX = "json_scalar json_serialize json_array json_arrayagg json_exists json_
 _NAMES = """
     json_agg_strict json_object_agg_strict json_object_agg_unique json_object_agg_unique_strict
     jsonb_agg_strict jsonb_object_agg_strict jsonb_object_agg_unique jsonb_object_agg_unique_strict
-    uuidv4 uuidv7 uuid_extract_timestamp uuid_extract_version pg_input_is_valid pg_input_error_info
+    uuidv4 uuidv7 uuid_extract_timestamp uuid_extract_version pg_input_is_valid pg_input_error_info pg_get_sequence_data
     array_sample array_shuffle array_sort array_reverse random_normal date_add date_subtract casefold crc32 crc32c to_bin to_oct
     erf erfc gamma lgamma system_user jsonb_populate_record_valid xmltext pg_basetype to_regtypemod unicode_assigned unicode_version
     pg_restore_relation_stats pg_restore_attribute_stats pg_clear_relation_stats pg_clear_attribute_stats

@@ -44,7 +44,7 @@ from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, find_composite, relation_oid, short_name
 from dsdb.sql.text.names import checked_name_parts, name_parts, quoted_name
-from dsdb.sql.types.collation import DEFAULT_NAME, DEFAULT_OID, built_in_collations, built_in_oid
+from dsdb.sql.types.collation import BUILTIN_LOCALES, DEFAULT_NAME, DEFAULT_OID, built_in_collations, built_in_oid
 from dsdb.sql.types.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.types.sql_type import OID, TEXT
 from dsdb.sql.types.text_format import parse_text
@@ -292,7 +292,7 @@ def _collation_name(view: CatalogView, oid: int) -> str | None:
     own = view.catalog.member(descriptor_id(oid))
     if isinstance(own, CollationDescriptor) and own.database_id == view.database.database_id:
         return ".".join(map(quoted_name, view.names.collation_parts(own.collation)))
-    names = (each.name for each in built_in_collations() if built_in_oid(each.name) == oid)
+    names = (name for name in (*BUILTIN_LOCALES, *map(str, built_in_collations())) if built_in_oid(name) == oid)
     return quoted_name(name) if (name := DEFAULT_NAME if oid == DEFAULT_OID else next(names, None)) else None
 
 

@@ -166,6 +166,12 @@ class Slots:
             if slot.is_temporary:
                 self._session.locks.unpin(_lock_of(name))
 
+    async def alter(self, name: str, is_two_phase: bool | None) -> None:
+        """Change the option of a slot; None leaves it."""
+        async with self.using(name):
+            if is_two_phase is not None:
+                await self._change(name, lambda _: {"is_two_phase": is_two_phase})
+
     async def advance(self, name: str, position: int) -> Timestamp:
         """Skip the transactions before a position, or before the present.  Return the slot's new position."""
         async with self.using(name) as slot:
@@ -300,7 +306,9 @@ def _slots(execution: Execution) -> Slots:
     return Slots(execution.services, execution.session, execution.catalog)
 
 
-async def _create(execution: Execution, name: str, plugin: str, is_temporary: bool = False, is_two_phase: bool = False) -> str:
+async def _create(
+    execution: Execution, name: str, plugin: str, is_temporary: bool = False, is_two_phase: bool = False, _fails_over: bool = True
+) -> str:
     slot = await _slots(execution).create(name, plugin, is_temporary=is_temporary, is_two_phase=is_two_phase)
     return _row([name, lsn_text(slot.position)])
 

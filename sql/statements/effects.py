@@ -12,7 +12,7 @@ from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import AWAITED_READS, COLUMN_NUMBER, LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
 from dsdb.sql.replication.slots import SLOT_FUNCTIONS
 from dsdb.sql.session.commands.notifications import notify
-from dsdb.sql.session.commands.sequences import column_number, current_value, last_value, next_value, set_value, stored_value
+from dsdb.sql.session.commands.sequences import column_number, current_value, last_value, next_value, sequence_data, set_value, stored_value
 from dsdb.sql.session.commands.settings import change_setting
 from dsdb.sql.session.commands.transaction_ids import current_snapshot
 from dsdb.sql.session.context.execution import Execution
@@ -88,6 +88,7 @@ _OF_SEQUENCES: dict[str, Callable[..., Awaitable[int | None]]] = {
     "nextval": next_value,
     "setval": set_value,
     "pg_sequence_last_value": stored_value,
+    "SEQUENCE_DATA": sequence_data,
     COLUMN_NUMBER: column_number,
     **dict.fromkeys(AWAITED_READS.values(), _read_sequence),
 }

@@ -1,6 +1,7 @@
 """Collations: the orders of texts other than that of their code points, as the library ICU gives them.
 
     "C", "POSIX", "ucs_basic", "C.utf8"       by code point, as without a collation
+    "pg_c_utf8", "pg_unicode_fast"            by code point too; the second changes cases as ICU does
     "de-x-icu", "sv-SE-x-icu", "und-x-icu"    ICU's locale of that name
     "en_US", "en_US.utf8"                     ICU's locale too, which PostgreSQL takes from the C library
 
@@ -33,7 +34,9 @@ CODE_POINTS = "C"
 ROOT_LOCALE = "und"
 DEFAULT_NAME, DEFAULT_OID = "default", 100
 _ICU_SUFFIX = "-x-icu"
-_CODE_POINT_OIDS = {"C": 950, "POSIX": 951, "ucs_basic": 962, "C.utf8": 963}
+_CODE_POINT_OIDS = {"C": 950, "POSIX": 951, "ucs_basic": 962, "C.utf8": 963, "pg_c_utf8": 811, "pg_unicode_fast": 6411}
+BUILTIN_LOCALES = {"pg_c_utf8": "C.UTF-8", "pg_unicode_fast": "PG_UNICODE_FAST"}
+"""The collations of the provider `builtin` of PostgreSQL 18, with their locales."""
 _LIBC_NAME = re.compile(r"([a-z]{2,3}_[A-Z]{2}|C)(\.(?i:utf-?8))?")
 _HASHED_OIDS_FROM = 1 << 30
 """Above the oids of users' collations.  Those of ICU's come from their names, so that they stay when a version adds locales."""
@@ -130,8 +133,8 @@ def locale_of_libc(name: str) -> str | None:
 
 
 def built_in_collations() -> list[Collation]:
-    """List them; without those of ICU if that is missing."""
-    own = [Collation(CODE_POINTS, name=name) for name in _CODE_POINT_OIDS]
+    """List those of PostgreSQL 15; without those of ICU if that is missing."""
+    own = [Collation(CODE_POINTS, name=name) for name in _CODE_POINT_OIDS if name not in BUILTIN_LOCALES]
     try:
         return [*own, *_icu_collations().values()]
     except FeatureNotSupportedError:

@@ -30,7 +30,7 @@ from psycopg.conninfo import make_conninfo
 
 from dsdb.cli.processes import ProcessCluster
 from tests.differential.definitions import ROLES, Definitions
-from tests.differential.postgres import find_programs, run_postgres
+from tests.differential.postgres import NODE_OPTIONS, find_programs, run_postgres
 
 OLDEST_VERSION = 15
 _ENTRY = re.compile(r"^--\n-- ((?:Data for )?Name: .*)\n--\n", re.MULTILINE)
@@ -75,7 +75,7 @@ def installed_tools() -> list[Tools]:
         if (folder / "pg_dump").exists():
             version = int(re.findall(r"\d+", Tools(0, folder).run("pg_dump", "--version"))[0])
             found.setdefault(version, Tools(version, folder))
-    return [tools for tools in found.values() if tools.version >= OLDEST_VERSION]
+    return [tools for tools in found.values() if tools.version >= max(OLDEST_VERSION, next(iter(found)))]
 
 
 def new_database(server: str, name: str, options: str = "") -> str:
@@ -155,7 +155,7 @@ def main() -> int:
     with contextlib.ExitStack() as exits:
         postgres = exits.enter_context(run_postgres(options.programs))
         tools = installed_tools()[0] if options.programs is None else Tools(0, options.programs)
-        cluster = ProcessCluster(Path(exits.enter_context(tempfile.TemporaryDirectory())), nodes=1)
+        cluster = ProcessCluster(Path(exits.enter_context(tempfile.TemporaryDirectory())), nodes=1, options=list(NODE_OPTIONS))
         exits.callback(cluster.kill)
         node = f"postgresql://root@{cluster.nodes[0].address}/defaultdb?sslmode=disable&gssencmode=disable"
         tools.load(postgres, "CREATE ROLE root SUPERUSER LOGIN")

@@ -19,7 +19,7 @@ _RIGHTS = {
     "r": "SELECT", "a": "INSERT", "w": "UPDATE", "d": "DELETE", "D": "TRUNCATE", "x": "REFERENCES", "t": "TRIGGER",
     "X": "EXECUTE", "U": "USAGE", "C": "CREATE", "c": "CONNECT", "T": "TEMPORARY",
 }  # fmt: skip
-"""By their letters in an `aclitem`.  dsdb has no MAINTAIN."""
+"""By their letters in an `aclitem`.  MAINTAIN is left out, because one of the servers may lack it."""
 _NAME = r'(?:"[^"]*")+|[^"=/]*'
 _ITEM = re.compile(rf"({_NAME})=([\w*]*)/({_NAME})")
 _OWN_SETTINGS = re.compile(rf"(isolation_mode=|postgres_version=|{OWN_NAME}\.)")

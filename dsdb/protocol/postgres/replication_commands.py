@@ -2,6 +2,7 @@
 
 IDENTIFY_SYSTEM
 CREATE_REPLICATION_SLOT name [TEMPORARY] LOGICAL plugin [(option [value], …) | EXPORT_SNAPSHOT | USE_SNAPSHOT | …]
+ALTER_REPLICATION_SLOT name (option [value], …)
 DROP_REPLICATION_SLOT name [WAIT]
 START_REPLICATION SLOT name LOGICAL X/X [(option [value], …)]
 """
@@ -33,7 +34,7 @@ _OLD_OPTIONS = {
     "TWO_PHASE": ("two_phase", "true"),
 }
 """The options of CREATE_REPLICATION_SLOT as clients before version 15 write them."""
-_MISSING = frozenset({"ALTER_REPLICATION_SLOT", "BASE_BACKUP", "READ_REPLICATION_SLOT", "TIMELINE_HISTORY", "UPLOAD_MANIFEST"})
+_MISSING = frozenset({"BASE_BACKUP", "READ_REPLICATION_SLOT", "TIMELINE_HISTORY", "UPLOAD_MANIFEST"})
 
 
 class IdentifySystem(msgspec.Struct, frozen=True):
@@ -48,6 +49,13 @@ class CreateSlot(msgspec.Struct, frozen=True, kw_only=True):
     is_temporary: bool
     snapshot: str
     is_two_phase: bool
+
+
+class AlterSlot(msgspec.Struct, frozen=True, kw_only=True):
+    """ALTER_REPLICATION_SLOT."""
+
+    name: str
+    is_two_phase: bool | None
 
 
 class DropSlot(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,7 +75,7 @@ class StartReplication(msgspec.Struct, frozen=True, kw_only=True):
     is_local_only: bool = False
 
 
-ReplicationCommand: TypeAlias = IdentifySystem | CreateSlot | DropSlot | StartReplication
+ReplicationCommand: TypeAlias = IdentifySystem | CreateSlot | AlterSlot | DropSlot | StartReplication
 
 
 def physical_replication() -> SqlError:
@@ -162,6 +170,15 @@ def _create(tokens: _Tokens) -> CreateSlot:
     return CreateSlot(name=name, plugin=plugin, is_temporary=is_temporary, snapshot=snapshot, is_two_phase=is_two_phase)
 
 
+def _alter(tokens: _Tokens) -> AlterSlot:
+    name, switches = tokens.name(), {option: switch_of(option, value) for option, value in tokens.options().items()}
+    if not switches:
+        raise tokens.error()
+    if unknown := switches.keys() - {"failover", "two_phase"}:
+        raise SqlSyntaxError(f"unrecognized option: {min(unknown)}")
+    return AlterSlot(name=name, is_two_phase=switches.get("two_phase"))
+
+
 def _start(tokens: _Tokens) -> StartReplication:
     if not tokens.take("SLOT"):
         raise physical_replication()
@@ -201,6 +218,7 @@ def _names(text: str) -> tuple[str, ...]:
 _PARSERS: dict[str, Callable[[_Tokens], ReplicationCommand]] = {
     "IDENTIFY_SYSTEM": lambda _: IdentifySystem(),
     "CREATE_REPLICATION_SLOT": _create,
+    "ALTER_REPLICATION_SLOT": _alter,
     "DROP_REPLICATION_SLOT": lambda tokens: DropSlot(name=tokens.name(), waits=tokens.take("WAIT")),
     "START_REPLICATION": _start,
 }

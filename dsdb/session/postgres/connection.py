@@ -692,4 +692,7 @@ async def _as_described(result: Result, prepared: Prepared) -> Result:
 def reported_settings(settings: Settings, told: Settings | None = None) -> bytes:
     """Encode a ParameterStatus for each reported setting that differs from what the client was told."""
     changed = [name for name in _REPORTED if told is None or told[name.lower()] != settings[name.lower()]]
+    for name in settings.postgres.reported_settings:
+        if told is None or told.postgres is not settings.postgres or told[name] != settings[name]:
+            changed.append(name)
     return b"".join([parameter_status(name, settings[name.lower()]) for name in changed])

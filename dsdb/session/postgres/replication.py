@@ -10,6 +10,7 @@ import trio
 from dsdb.protocol.postgres.frames import MessageReader
 from dsdb.protocol.postgres.messages import Query, command_complete
 from dsdb.protocol.postgres.replication_commands import (
+    AlterSlot,
     CreateSlot,
     DropSlot,
     IdentifySystem,
@@ -77,6 +78,9 @@ class ReplicationConnection(PostgresConnection):
                 return Result("IDENTIFY_SYSTEM", _SYSTEM_COLUMNS, [row])
             case CreateSlot():
                 return await self._create(command, slots)
+            case AlterSlot():
+                await slots.alter(command.name, command.is_two_phase)
+                return Result("ALTER_REPLICATION_SLOT")
             case DropSlot():
                 await slots.drop(command.name, waits=command.waits)
                 return Result("DROP_REPLICATION_SLOT")

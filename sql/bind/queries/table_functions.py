@@ -173,7 +173,7 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
     if name in _TO_RECORDS or (name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS) and _definitions(node)):
         return _json_function(name, list(map(binder.bind, arguments)), node, binder.state)
     if name in SET_FUNCTIONS:
-        found = _Function(name, set_columns(name, arguments, binder.bind, position_of(function)), is_set=True)
+        found = _Function(name, set_columns(name, arguments, binder.bind, position_of(function), binder.context.postgres), is_set=True)
     else:
         found = _Function(name, [("", binder.bind(function))], is_set=False)
     if any(value.type.is_row for _, value in found.values):

@@ -29,7 +29,7 @@ from dsdb.sql.bind.scalars.routines.references import bind_operator_function
 from dsdb.sql.bind.scalars.routines.search_configurations import SEARCH_CALLS
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
-from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
+from dsdb.sql.bind.scalars.set_functions import PUBLISHED_TABLES, SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
 from dsdb.sql.bind.scalars.type_functions import TYPE_CALLS
 from dsdb.sql.bind.stored.routine_names import dotted_name
@@ -339,7 +339,7 @@ def _expand_variadic(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     A call has a fixed number of arguments.  So if the array's length is not known, a function that takes the whole array replaces the call.
     """
     position = position_of(call)
-    if not arguments or not isinstance(arguments[-1], exp.Variadic):
+    if not arguments or not isinstance(arguments[-1], exp.Variadic) or call.name == PUBLISHED_TABLES:
         return arguments
     array = arguments.pop().this
     if not arguments and (named := type_of_function(call.name, binder.context.find_type)) is not None and named.definition.is_multirange:

@@ -38,6 +38,7 @@ _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
 _SLOT_ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
     "pg_create_logical_replication_slot": ("CREATE_SLOT", {"slot_name": NAME, "lsn": PG_LSN}),
     "pg_replication_slot_advance": ("ADVANCE_SLOT", {"slot_name": NAME, "end_lsn": PG_LSN}),
+    "pg_get_sequence_data": ("SEQUENCE_DATA", {"last_value": BIGINT, "is_called": BOOL}),
     "pg_control_system": (
         "CONTROL_SYSTEM",
         {"pg_control_version": INT, "catalog_version_no": INT, "system_identifier": BIGINT, "pg_control_last_modified": TIMESTAMPTZ},

@@ -48,7 +48,18 @@ from dsdb.sql.functions.texts.letter_cases import IN_ASCII, IN_LOCALE
 from dsdb.sql.functions.texts.regex import takes_pattern
 from dsdb.sql.ir.scalars import Call, Scalar, call, call_by_key, constant, constant_of, is_constant, nullable_of, session_number, type_of
 from dsdb.sql.text.pattern_letters import ASCII, ICU
-from dsdb.sql.types.collation import CODE_POINTS, INDETERMINATE, Collation, is_of_icu, is_turkic, named, order_of, sort_key_of
+from dsdb.sql.types.collation import (
+    BUILTIN_LOCALES,
+    CODE_POINTS,
+    INDETERMINATE,
+    ROOT_LOCALE,
+    Collation,
+    is_of_icu,
+    is_turkic,
+    named,
+    order_of,
+    sort_key_of,
+)
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import BOOL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
 
@@ -245,6 +256,8 @@ def _letter_cases(collation: Collation | None) -> str:
     if order_of(collation) is not None:
         return collation.locale
     # Released versions gave "C" the letters of Unicode, and their indexes have these.  They had no database with a locale.
+    if collation.name == "pg_unicode_fast":
+        return ROOT_LOCALE
     return CODE_POINTS if locale is not None and collation.name in ("C", "POSIX") else ""
 
 
@@ -310,7 +323,7 @@ def _locale_of(collation: Collation | None) -> str:
         locale = current_locale()
         return "" if locale is None else locale.cases
     if collation.locale == CODE_POINTS:
-        return "" if collation.name == "C.utf8" else CODE_POINTS
+        return "" if collation.name in ("C.utf8", *BUILTIN_LOCALES) else CODE_POINTS
     return collation.locale if not collation.name or is_of_icu(collation.name) or is_turkic(collation.locale) else ""
 
 

@@ -20,6 +20,7 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.record_functions import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.row_values import make_row
+from dsdb.sql.catalog.postgres_versions import PostgresVersion
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
@@ -65,6 +66,7 @@ with deferrable_imports():
     from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 
 UNNEST, PAIRS, _RIGHTS = "unnest", "_pg_expandarray", "aclexplode"
+PUBLISHED_TABLES = "pg_get_publication_tables"
 _CLAUSES = ("SELECT", "ORDER BY", "GROUP BY")
 """The clauses whose expressions may return sets."""
 _HINT = "Move the set-returning function into FROM."
@@ -78,13 +80,19 @@ def is_set_returning(node: exp.Expr) -> bool:
     return isinstance(node, exp.Anonymous) and node.name in SET_FUNCTIONS
 
 
-def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], Scalar], position: int | None) -> Columns:
+def set_columns(
+    name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], Scalar], position: int | None, postgres: PostgresVersion
+) -> Columns:
     """Bind a call of one of SET_FUNCTIONS.  bind: binds an argument.  Raises SqlErrors about the arguments."""
     if any(isinstance(node, exp.Array) and not node.expressions for node in nodes):
         hint = "Explicitly cast to the desired type, for example ARRAY[]::integer[]."
         raise IndeterminateTypeError("cannot determine type of empty array", hint=hint, position=position)
     if name == "ts_debug" and len(nodes) == 2:
         nodes = [exp.Anonymous(this=CONFIGURATION_CALL, expressions=[copy_of(nodes[0])]), nodes[1]]
+    if name == PUBLISHED_TABLES and len(nodes) == 1 and isinstance(nodes[0], exp.Variadic):
+        return _of_search(name, [coerce(bind(nodes[0].this), _TEXTS)], position)
+    if name == PUBLISHED_TABLES and nodes and (len(nodes) > 1 or postgres.has_newer_catalog):
+        return _of_search(name, [make_call("ARRAY", [coerce(bind(node), TEXT) for node in nodes], None)], position)
     return SET_FUNCTIONS[name](name, list(map(bind, nodes)), position)
 
 
@@ -102,7 +110,7 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
     """Bind a set-returning call in an expression, as one value.  Raises FeatureNotSupportedError."""
     name, position = node.name, position_of(node)
     check_set_place(node, binder)
-    columns = set_columns(name, arguments, binder.bind, position)
+    columns = set_columns(name, arguments, binder.bind, position, binder.context.postgres)
     values = [value for _, value in columns]
     if len(columns) == 1:
         return values[0]
@@ -348,7 +356,7 @@ def unpacked_texts(rows: Scalar, width: int) -> list[Scalar]:
 _TEXTS = array_of(TEXT)
 _SEARCH_PARTS: dict[str, tuple[str, dict[str, SqlType]]] = {
     UNNEST: ("LEXEMES", {"lexeme": TEXT, "positions": array_of(SMALLINT), "weights": _TEXTS}),
-    "pg_get_publication_tables": ("PUBLICATION_TABLES", {"relid": OID, "attrs": INT2VECTOR, "qual": TEXT}),
+    PUBLISHED_TABLES: ("PUBLICATION_TABLES", {"relid": OID, "attrs": INT2VECTOR, "qual": TEXT}),
     "ts_token_type": ("TS_TOKEN_TYPE", {"tokid": INT, "alias": TEXT, "description": TEXT}),
     "ts_parse": ("TS_PARSE", {"tokid": INT, "token": TEXT}),
     "ts_debug": (
@@ -361,6 +369,8 @@ _SEARCH_PARTS: dict[str, tuple[str, dict[str, SqlType]]] = {
 
 def _of_search(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     function, columns = _SEARCH_PARTS[name]
+    if name == PUBLISHED_TABLES and arguments and arguments[0].type.is_array:
+        columns = {"pubid": OID, **columns}
     try:
         parts = unpacked_texts(make_call(function, arguments, position), len(columns))
     except UndefinedFunctionError:

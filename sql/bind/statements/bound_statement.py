@@ -262,7 +262,7 @@ def _check_named_objects(tree: object, binder: StatementBinder) -> None:
     for name in altered:
         index = names.index(name)
         relation = names.relation(name) if index is None else index[0]
-        if relation is not None:
+        if relation is not None and not (isinstance(tree, ReindexStatement | RefreshStatement) and binder.access.maintains(relation)):
             binder.access.check_owner(relation)
     for action in tree.actions if isinstance(tree, AlterStatement) else ():
         if isinstance(action, SetSchema):

@@ -18,7 +18,7 @@ from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types import collation
 from dsdb.sql.types.sql_type import SqlType
 
-_NAMES_ICU = re.compile(r'COLLATE (?!"?(?:C|POSIX|default|ucs_basic|C\.utf8)"?(?![\w.-]))')
+_NAMES_ICU = re.compile(r'COLLATE (?!"?(?:C|POSIX|default|ucs_basic|pg_c_utf8|C\.utf8)"?(?![\w.-]))')
 _replace = msgspec.structs.replace
 
 

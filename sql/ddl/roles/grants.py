@@ -18,8 +18,8 @@ import msgspec
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import grantable, supported
-from dsdb.sql.catalog.rights import Access
-from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, DefaultGrant, Grant, Right
+from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
+from dsdb.sql.catalog.roles import NEWER_RIGHTS_SINCE, OWNER_ID, PUBLIC_ID, DefaultGrant, Grant, Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.ddl.core.checks import role_id_of
 from dsdb.sql.ddl.core.objects import CatalogObject, RelationObject, place_of
@@ -83,6 +83,7 @@ class GrantChange:
     def __init__(self, statement: GrantStatement, editor: CatalogEditor, session: SessionState) -> None:
         self._statement = statement
         self._editor = editor
+        self._meant = _meant_rights(statement, editor, session)
         self._place = place_of(editor.catalog, session)
         self._access = Access(editor.catalog, session.current_user)
         self._role_ids = [role_id_of(name, editor, session) for name in statement.roles]
@@ -114,7 +115,7 @@ class GrantChange:
         given, kind = self._statement.rights, GrantedKind.SEQUENCE if target.noun == "sequence" else GrantedKind.TABLE
         if self._statement.kind is kind and not given & ~RIGHTS_OF[kind]:
             return self
-        if given != RIGHTS_OF[GrantedKind.TABLE] | Right.USAGE and (wrong := given & ~RIGHTS_OF[kind]):  # the former is ALL
+        if not self._statement.is_every_right and (wrong := given & ~RIGHTS_OF[kind]):
             name = next(right.name for right in Right if right & wrong)
             raise InvalidGrantError(f"invalid privilege type {name} for {kind.value.lower()}")
         fitted = copy.copy(self)
@@ -130,7 +131,7 @@ class GrantChange:
     def applied_to(self, target: Granted) -> tuple[tuple[Grant, ...], tuple[Notice, ...]]:
         """Return the grants of an object, changed as far as the user may, and notices."""
         statement, grants = self._statement, target.grants
-        wanted = [(0, statement.rights), *self._columns(target)]
+        wanted = [(0, statement.rights & self._meant), *self._columns(target)]
         grantor_id = self._grantor_id(target, grants, wanted)
         allowed = [(column_id, rights & grantable(grants, grantor_id, column_id)) for column_id, rights in wanted]
         # As in PostgreSQL, the user needs some right on the object, or some right that columns can have on each named column.
@@ -174,7 +175,7 @@ class GrantChange:
         verb, code = ("could be revoked", "01006") if self._statement.is_revoked else ("were granted", "01007")
         if not any(rights for _, rights in allowed):
             return (Notice(f'no privileges {verb} for "{target.name}"', code, "WARNING"),)
-        if allowed == wanted or self._statement.rights == RIGHTS_OF[self._statement.kind]:
+        if allowed == wanted or self._statement.rights | Right.MAINTAIN == RIGHTS_OF[self._statement.kind] | Right.MAINTAIN:
             return ()
         return (Notice(f'not all privileges {verb} for "{target.name}"', code, "WARNING"),)
 
@@ -207,6 +208,12 @@ class GrantChange:
                 grant = msgspec.structs.replace(grant, rights=rights, grantable=grant.grantable & ~lost.rights)
             left.append(grant)
         return tuple([grant for grant in left if grant.rights])
+
+
+def _meant_rights(statement: GrantStatement, editor: CatalogEditor, session: SessionState) -> Right:
+    """Return a mask for the rights of a statement.  GRANT ALL gives MAINTAIN only as PostgreSQL 18, and REVOKE ALL always takes it."""
+    has_maintain = session.settings.postgres.has_maintain and editor.catalog.format >= NEWER_RIGHTS_SINCE
+    return ~Right.MAINTAIN if statement.is_every_right and not (has_maintain or statement.is_revoked) else EVERY_RIGHT
 
 
 def _place(grant: Grant) -> tuple[int, int, int]:
@@ -253,10 +260,11 @@ def plan_default_privileges(statement: DefaultPrivilegesStatement) -> DdlPlan:
         database = catalog.database(names.database)
         assert database is not None, "the session's"
         grants = database.default_grants
+        change = msgspec.structs.replace(statement.grant, rights=statement.grant.rights & _meant_rights(statement.grant, editor, session))
         for creator_id in creators:
             for place in places:
                 for name in statement.grant.roles:
-                    grants = _with_default_grant(grants, creator_id, place, role_id_of(name, editor, session), statement)
+                    grants = _with_default_grant(grants, creator_id, place, role_id_of(name, editor, session), change)
         editor.excused.add(("database", database.database_id))
         editor.replace_database(database, msgspec.structs.replace(database, default_grants=grants))
         return ()
@@ -265,9 +273,9 @@ def plan_default_privileges(statement: DefaultPrivilegesStatement) -> DdlPlan:
 
 
 def _with_default_grant(
-    grants: tuple[DefaultGrant, ...], creator_id: int, schema_id: int | None, role_id: int, statement: DefaultPrivilegesStatement
+    grants: tuple[DefaultGrant, ...], creator_id: int, schema_id: int | None, role_id: int, change: GrantStatement
 ) -> tuple[DefaultGrant, ...]:
-    change, kind = statement.grant, statement.grant.kind.value.lower().replace("function", "routine")
+    kind = change.kind.value.lower().replace("function", "routine")
     is_everyone = role_id == PUBLIC_ID and schema_id is None
     usual = Grant(role_id, {"routine": Right.EXECUTE, "type": Right.USAGE}.get(kind, 0) if is_everyone else 0)
 

@@ -15,6 +15,7 @@ from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.large_objects import users_own
+from dsdb.sql.catalog.predefined_roles import MAINTAIN
 from dsdb.sql.catalog.released.corrected_functions import newly_filled
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import schema_name
@@ -179,7 +180,7 @@ def plan_cluster(statement: ClusterTableStatement, binder: StatementBinder) -> T
         table = names_of(editor.catalog, binder.session).table(statement.table)
         if table.is_view:
             raise WrongObjectTypeError(f'"{table.name}" is not a table or materialized view')
-        Access(editor.catalog, binder.session.current_user).check_owner(table)
+        _allow_maintenance(table, editor, binder)
         name = statement.index or next((index.name for index in (table.primary, *table.indexes) if index.is_clustered), None)
         if name is None:
             raise UndefinedObjectError(f'there is no previously clustered index for table "{table.name}"')
@@ -187,6 +188,12 @@ def plan_cluster(statement: ClusterTableStatement, binder: StatementBinder) -> T
         return () if marked == table or table.partition_key is not None else TableChange(table, marked)
 
     return TableChangePlan(statement.tag, edit, binder)
+
+
+def _allow_maintenance(table: TableDescriptor, editor: CatalogEditor, binder: StatementBinder) -> None:
+    """Let MAINTAIN suffice for a change of a table.  Raises InsufficientPrivilegeError."""
+    Access(editor.catalog, binder.session.current_user).check_maintains(table)
+    editor.excused.add(("table", table.table_id))
 
 
 class ReindexPlan:
@@ -213,7 +220,7 @@ class ReindexPlan:
         return Result("REINDEX")
 
     async def _of_partitions(self, table: TableDescriptor, names: set[str], execution: Execution) -> Result:
-        execution.access.check_owner(table)
+        execution.access.check_maintains(table)
         for partition in execution.catalog.partitions(table.table_id):
             copies = [index.name for index in partition.indexes if index.parent_index in names]
             for name in copies if self._statement.is_index else [partition.name]:
@@ -236,6 +243,7 @@ class ReindexPlan:
 
     async def _add_new(self, editor: CatalogEditor) -> TableChange:
         table, chosen = self._chosen(editor.catalog)
+        _allow_maintenance(table, editor, self._binder)
         if has_other_version(table.primary):
             raise other_version_error(table.primary, is_primary=True)
         self._replaced = {index.index_id: table.next_index_id + at for at, index in enumerate(chosen)}
@@ -247,6 +255,7 @@ class ReindexPlan:
 
     async def _replace_old(self, editor: CatalogEditor) -> TableChange:
         table, _ = self._chosen(editor.catalog)
+        _allow_maintenance(table, editor, self._binder)
         old = {new_id: index for old_id, new_id in self._replaced.items() if (index := table.index(old_id)) is not None}
         left = [
             _replace(newly_filled(table, old[index.index_id], editor.catalog), index_id=index.index_id) if index.index_id in old else index
@@ -267,10 +276,10 @@ class ReindexAllPlan:
         self._binder = binder
 
     async def run(self, execution: Execution) -> Result:
-        """Write the indexes of the tables that the user owns again."""
+        """Write the indexes of the tables that the user maintains again."""
         catalog = execution.catalog
         for table in self._tables(catalog, execution.access):
-            if table.indexes and table.partition_key is None and execution.access.owns(table.owner_id):
+            if table.indexes and table.partition_key is None and execution.access.maintains(table):
                 plan = ReindexPlan(ReindexStatement(name=(schema_name(catalog, table), table.name), is_index=False), self._binder)
                 with suppress(UndefinedTableError):  # it was dropped meanwhile
                     await plan.run(execution)
@@ -284,12 +293,15 @@ class ReindexAllPlan:
         if kind != "SCHEMA" or name is None:
             if name not in (None, database.name):
                 raise FeatureNotSupportedError("can only reindex the currently open database")
-            access.check_owner(database)
+            if not access.has_role(MAINTAIN):
+                access.check_owner(database)
             return tables if kind == "DATABASE" else []
         if name in VIRTUAL_SCHEMAS:
             return []
         if (schema_id := self._binder.names.schema_id(name)) is None:
             raise InvalidSchemaNameError(f'schema "{name}" does not exist')
-        if not access.owns_schema(database.database_id, 0 if schema_id == database.database_id else schema_id):
+        if not access.has_role(MAINTAIN) and not access.owns_schema(
+            database.database_id, 0 if schema_id == database.database_id else schema_id
+        ):
             raise InsufficientPrivilegeError(f"must be owner of schema {name}")
         return [each for each in tables if schema_name(catalog, each) == name]

@@ -36,6 +36,7 @@ _SIGNATURES = """
     set_config(text, text, bool) -> text since=3
     pg_sleep(float8) -> void
     pg_sequence_last_value(regclass) -> int8 since=4
+    SEQUENCE_DATA(regclass) -> text since=6
     pg_notify(text, text) -> void
     setseed(float8) -> void
     SEEDED_RANDOM() -> float8
@@ -47,6 +48,7 @@ _SIGNATURES = """
     CREATE_SLOT(text, text) -> text since=4
     CREATE_SLOT(text, text, bool) -> text since=4
     CREATE_SLOT(text, text, bool, bool) -> text since=4
+    CREATE_SLOT(text, text, bool, bool, bool) -> text since=6
     ADVANCE_SLOT(text, pg_lsn) -> text
     pg_drop_replication_slot(text) -> void since=4
     pg_current_wal_lsn() -> pg_lsn

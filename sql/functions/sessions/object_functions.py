@@ -60,6 +60,7 @@ _SIGNATURES = """
 
 for _signature in _SIGNATURES.strip().splitlines():
     define_reading(f"{_signature.strip()} since=4")
+define_reading("PUBLICATION_TABLES(text[]) -> text since=6")
 # dsdb compresses blocks, and no single value.
 define(
     "pg_column_compression(each) -> text since=4",

@@ -34,7 +34,7 @@ class GrantedKind(enum.Enum):
 COLUMN_RIGHTS = Right.SELECT | Right.INSERT | Right.UPDATE | Right.REFERENCES
 """The rights that can be granted on columns."""
 RIGHTS_OF = {
-    GrantedKind.TABLE: COLUMN_RIGHTS | Right.DELETE | Right.TRUNCATE | Right.TRIGGER,
+    GrantedKind.TABLE: COLUMN_RIGHTS | Right.DELETE | Right.TRUNCATE | Right.TRIGGER | Right.MAINTAIN,
     GrantedKind.SEQUENCE: Right.SELECT | Right.UPDATE | Right.USAGE,
     GrantedKind.SCHEMA: Right.USAGE | Right.CREATE,
     GrantedKind.DATABASE: Right.CONNECT | Right.TEMPORARY | Right.CREATE,
@@ -52,7 +52,7 @@ class GrantStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     rights: on the whole object; column_rights: (column, rights); is_all: the names are schemas, and all objects in them are meant;
     with_option: WITH GRANT OPTION, or GRANT OPTION FOR; cascade: also take the rights from those to whom the roles have passed them on;
-    grantor: the role in GRANTED BY.
+    grantor: the role in GRANTED BY; is_every_right: the rights are written as ALL.
     """
 
     kind: GrantedKind
@@ -65,6 +65,7 @@ class GrantStatement(msgspec.Struct, frozen=True, kw_only=True):
     with_option: bool = False
     cascade: bool = False
     grantor: str | None = None
+    is_every_right: bool = False
 
 
 class GrantOnLargeObjects(msgspec.Struct, frozen=True):
@@ -149,6 +150,7 @@ def _grant(parser: Parser, *, is_revoked: bool, is_default: bool = False) -> Gra
         rights=rights,
         column_rights=column_rights,
         is_all=is_all,
+        is_every_right=written == [("ALL", ())],
         is_revoked=is_revoked,
         with_option=with_option if is_revoked else parser.take("WITH", "GRANT", "OPTION"),
         grantor=parser.word(NO_ROLE) if not is_default and parser.take("GRANTED", "BY") else None,

@@ -23,7 +23,7 @@ from dsdb.sql.pg_catalog.reg_types import read_object
 from dsdb.sql.text.characters import BLANKS, ascii_upper
 from dsdb.sql.text.names import name_parts
 
-_TABLE_RIGHTS = "SELECT INSERT UPDATE DELETE TRUNCATE REFERENCES TRIGGER"
+_TABLE_RIGHTS = "SELECT INSERT UPDATE DELETE TRUNCATE REFERENCES TRIGGER MAINTAIN"
 _KNOWN = {
     "any_column": "SELECT INSERT UPDATE REFERENCES",
     "column": "SELECT INSERT UPDATE REFERENCES",

@@ -30,7 +30,7 @@ def _table_privileges(database: VisibleDatabase) -> Iterator[Row]:
 
 def _of_own_roles(database: VisibleDatabase, privileges: Iterator[Row]) -> Iterator[Row]:
     """Leave out the rights that only PUBLIC gives the user.  privileges: rows that begin with grantor and grantee."""
-    own = {role.name for role in all_roles(database.catalog) if database.access.owns(role.role_id)}
+    own = {role.name for role in all_roles(database.catalog, database.view.postgres) if database.access.owns(role.role_id)}
     return (row for row in privileges if own.intersection(row[:2]))
 
 
@@ -85,11 +85,11 @@ def granted_rights(
 
 
 def _enabled_roles(database: VisibleDatabase) -> Iterator[Row]:
-    return iter([(role.name,) for role in all_roles(database.catalog) if database.access.owns(role.role_id)])
+    return iter([(role.name,) for role in all_roles(database.catalog, database.view.postgres) if database.access.owns(role.role_id)])
 
 
 def _applicable_roles(database: VisibleDatabase) -> Iterator[Row]:
-    for role in all_roles(database.catalog):
+    for role in all_roles(database.catalog, database.view.postgres):
         for membership in role.member_of if database.access.owns(role.role_id) else ():
             yield (role.name, database.role_name(membership.role_id), yes_or_no(membership.is_admin))
 

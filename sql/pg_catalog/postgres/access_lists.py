@@ -12,8 +12,8 @@ from dsdb.sql.errors import InvalidParameterError, InvalidTextError
 from dsdb.sql.pg_catalog.catalog_view import CatalogView
 from dsdb.sql.pg_catalog.reg_types import read_object, write_object
 
-_NAMES = "INSERT SELECT UPDATE DELETE TRUNCATE REFERENCES TRIGGER EXECUTE USAGE CREATE TEMPORARY CONNECT SET ALTER_SYSTEM"
-_RIGHTS = {letter: name.replace("_", " ") for letter, name in zip("arwdDxtXUCTcsA", _NAMES.split())}
+_NAMES = "INSERT SELECT UPDATE DELETE TRUNCATE REFERENCES TRIGGER EXECUTE USAGE CREATE TEMPORARY CONNECT SET ALTER_SYSTEM MAINTAIN"
+_RIGHTS = {letter: name.replace("_", " ") for letter, name in zip("arwdDxtXUCTcsAm", _NAMES.split())}
 _DEFAULTS_TEXT = "r:/arwdDxt s:/rwU d:Tc/CTc n:/UC f:X/X l:U/U T:U/U t:/C c:/ L:/rw F:/U S:/U p:/sA"
 _DEFAULTS = {kind: tuple(rights.split("/")) for kind, rights in (item.split(":") for item in _DEFAULTS_TEXT.split())}
 """By kind of object: the rights of everybody, and those of the owner."""
@@ -24,8 +24,12 @@ def default_list(view: CatalogView, kind: str, owner: int) -> tuple[str, ...]:
     if kind not in _DEFAULTS:
         raise InvalidTextError(f'unrecognized object type abbreviation: "{kind}"')
     name = write_object(view, "regrole", owner)
-    everybody, own = _DEFAULTS[kind]
+    everybody, own = _DEFAULTS[kind][0], _owner_letters(view, kind)
     return tuple([f"{grantee}={rights}/{name}" for grantee, rights in (("", everybody), (name, own)) if rights])
+
+
+def _owner_letters(view: CatalogView, kind: str) -> str:
+    return _DEFAULTS[kind][1] + "m" * (kind == "r" and view.postgres.has_maintain)
 
 
 def list_item(view: CatalogView, grantee: int, grantor: int, right: str, is_grantable: bool) -> str:
@@ -72,7 +76,7 @@ def access_list(
     # The owner has all rights on the object, so a grant to itself adds only options.  A column's list has no such first item.
     own = [] if column_id else [grant for grant in kept if grant.role_id == owner_id and grant.grantor_id in (OWNER_ID, owner_id)]
     options = {letter for grant in own for right, letter in _LETTERS.items() if grant.grantable & right}
-    letters = "".join([letter + "*" * (letter in options) for letter in _DEFAULTS[kind][1]])
+    letters = "".join([letter + "*" * (letter in options) for letter in _owner_letters(view, kind)])
     others = [grant for grant in kept if grant not in own]
     items = [f"{view.role_text(grant.role_id)}={_letters(grant)}/{_grantor(view, grant, owner_id)}" for grant in others]
     return tuple(items) if column_id else (f"{owner}={letters}/{owner}", *items)

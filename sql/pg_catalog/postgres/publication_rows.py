@@ -1,7 +1,7 @@
 """Rows of the tables about publications, replication slots and the sessions that stream from them."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from dsdb.sql.bind.definitions.publications import row_filter
 from dsdb.sql.catalog.code.publications import COMMANDS, ListedTable, PublicationDescriptor
@@ -65,15 +65,29 @@ def published_table_rows(view: CatalogView) -> Rows:
             }
 
 
-def publication_tables(view: CatalogView, name: str) -> str:
-    """Return the rows of pg_get_publication_tables() as a JSON array.  Raises UndefinedObjectError."""
-    publication = next((each for each in view.catalog.publications(view.database_id) if each.name == name), None)
-    if publication is None:
-        raise UndefinedObjectError(f'publication "{name}" does not exist')
-    rows = []
-    for table, listed in _tables(view, publication):
-        numbers = _numbers(listed, table)
-        rows.append([str(object_oid(table.table_id)), numbers and " ".join(map(str, numbers)), _filter(view, listed, table)])
+def publication_tables(view: CatalogView, names: str | Sequence[str | None]) -> str:
+    """Return the rows of pg_get_publication_tables() as a JSON array.  Raises UndefinedObjectError.
+
+    names: one for the rows of PostgreSQL 15.  Several for those of 18, which begin with the publication and always list the columns.
+    """
+    known = {each.name: each for each in view.catalog.publications(view.database_id)}
+    found: list[tuple[PublicationDescriptor, Published]] = []
+    for name in [names] if isinstance(names, str) else names:
+        if name is None or name not in known:
+            raise UndefinedObjectError(f'publication "{name}" does not exist')
+        found += [(known[name], each) for each in _tables(view, known[name])]
+    # A subscriber would copy a partition twice, if another publication has its ancestor.
+    ancestors = [each.shown.table_id for _, each in found if each.shown.partition_key is not None]
+    covered = {table.table_id for above in ancestors for table in view.catalog.family(above) if table.table_id != above}
+    rows: list[list[str | None]] = []
+    for publication, each in found:
+        table, numbers = each.shown, attribute_numbers(each.shown)
+        oid, condition = str(object_oid(table.table_id)), _filter(view, each.listed, table)
+        if isinstance(names, str):
+            rows.append([oid, " ".join(map(str, _numbers(each.listed, table) or ())) or None, condition])
+        elif table.table_id not in covered:
+            columns = " ".join([str(numbers[column.column_id]) for column in each.columns])
+            rows.append([str(object_oid(publication.publication_id)), oid, columns or None, condition])
     return json.dumps(rows, ensure_ascii=False)
 
 
@@ -125,7 +139,7 @@ async def slot_rows(view: CatalogView, _: Wanted) -> list[Fields]:
             "two_phase": slot.is_two_phase,
             "conflicting": False,
             "invalidation_reason": None if kept.left(slot) else "wal_removed",
-            "failover": False,
+            "failover": not slot.is_temporary,
             "synced": False,
         }
         for slot, pid in slots

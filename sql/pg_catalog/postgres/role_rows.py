@@ -19,7 +19,7 @@ _COMMANDS = {ALL: "*", SELECT: "r", INSERT: "a", UPDATE: "w", DELETE: "d"}
 
 def _roles(view: CatalogView) -> Iterator[tuple[int, RoleDescriptor]]:
     """Yield all roles with their oids, and the session's user, who acts as `root` if it is the only role."""
-    for role in all_roles(view.catalog):
+    for role in all_roles(view.catalog, view.postgres):
         yield role_oid(role.role_id), role
     if view.catalog.role(view.user) is None:
         yield USER_OID, msgspec.structs.replace(ROOT, name=view.user)
@@ -76,7 +76,7 @@ def user_rows(view: CatalogView) -> Rows:
 
 def group_rows(view: CatalogView) -> Rows:
     """Yield pg_auth_members."""
-    for role in all_roles(view.catalog):
+    for role in all_roles(view.catalog, view.postgres):
         for membership in role.member_of:
             yield {
                 "oid": zlib.crc32(b"%d %d" % (membership.role_id, role.role_id)) >> 1,
@@ -91,7 +91,7 @@ def group_rows(view: CatalogView) -> Rows:
 
 def group_list_rows(view: CatalogView) -> Rows:
     """Yield pg_group: the roles that cannot log in, with their members."""
-    roles = all_roles(view.catalog)
+    roles = all_roles(view.catalog, view.postgres)
     for group in roles:
         if not group.can_login:
             members = [role_oid(role.role_id) for role in roles if any(each.role_id == group.role_id for each in role.member_of)]

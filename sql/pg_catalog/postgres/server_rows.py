@@ -21,6 +21,7 @@ from dsdb.sql.pg_catalog.postgres.search_rows import TEMPLATE_OIDS
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
 from dsdb.sql.types.collation import (
+    BUILTIN_LOCALES,
     DEFAULT_NAME,
     DEFAULT_OID,
     Collation,
@@ -135,6 +136,9 @@ def collation_rows(view: CatalogView) -> Rows:
     """Yield pg_collation."""
     yield {**_BUILT_IN, "oid": DEFAULT_OID, "collname": DEFAULT_NAME, **_DEFAULT_COLLATION}
     yield from map(_built_in_collation, built_in_collations())
+    for name, locale in BUILTIN_LOCALES.items() if view.postgres.has_newer_catalog else ():
+        own: Fields = {"oid": built_in_oid(name), "collname": name, "collprovider": "b", "colllocale": locale, "collversion": "1"}
+        yield _BUILT_IN | own | {"collisdeterministic": True, "collencoding": UTF8}
     for each in view.members(CollationDescriptor):
         place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
         named: Fields = {"oid": object_oid(each.collation_id), "collname": each.name}
@@ -218,7 +222,8 @@ def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
 def extension_rows(view: CatalogView) -> Rows:
     """Yield pg_extension."""
     for each in view.extensions:
-        names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": each.extension.version}
+        version = view.postgres.extension_versions.get(each.name, each.extension.version)
+        names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": version}
         place: Fields = {"extowner": role_oid(each.desc.owner_id), "extnamespace": view.extension_schema_oid(each.name)}
         yield names | place | {"extrelocatable": each.extension.is_relocatable}
 
@@ -227,11 +232,12 @@ def available_extension_rows(view: CatalogView) -> Rows:
     """Yield pg_available_extensions, and pg_available_extension_versions."""
     installed = {each.name for each in view.extensions}
     for each in (FORMER_EXTENSION, *EXTENSIONS.values()):
+        version = view.postgres.extension_versions.get(each.name, each.version)
         yield {
             "name": each.name,
-            "default_version": each.version,
-            "installed_version": each.version if each.name in installed else None,
-            "version": each.version,
+            "default_version": version,
+            "installed_version": version if each.name in installed else None,
+            "version": version,
             "installed": each.name in installed,
             "superuser": True,
             "trusted": each.is_trusted,

@@ -14,7 +14,7 @@ def setting_rows(view: CatalogView) -> Rows:
     session = view.execution.session
     of_version = {**session.settings.postgres.defaults, **session.settings.postgres.constants}
     for name, kind in sorted(SETTINGS.items()):
-        if name in IDENTITY_SETTINGS:
+        if name in IDENTITY_SETTINGS or not kind.is_listed(view.postgres):
             continue
         least, most = kind.bounds if kind.type in ("integer", "real") else (None, None)
         value = session.setting(name, has_unit=False)

@@ -34,7 +34,8 @@ def _subscription(view: CatalogView, found: Progress) -> Rows:
         "subsynccommit": row.synchronous_commit,
         "subpublications": row.publications,
         "subpasswordrequired": True,
-        "suborigin": "any",
+        "subrunasowner": True,
+        "suborigin": "any" if row.takes_any_origin else "none",
     }
 
 

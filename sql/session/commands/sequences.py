@@ -15,7 +15,13 @@ from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_BY_OID
-from dsdb.sql.errors import ObjectNotInStateError, ReadOnlyTransactionError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.errors import (
+    InsufficientPrivilegeError,
+    ObjectNotInStateError,
+    ReadOnlyTransactionError,
+    UndefinedTableError,
+    WrongObjectTypeError,
+)
 from dsdb.sql.locks.lock_rows import sequence_lock
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.sequences.own_sequences import OwnSequences
@@ -115,6 +121,16 @@ async def stored_value(execution: Execution, oid: int) -> int | None:
     """Run pg_sequence_last_value(): the last value that any session has taken; None before the first."""
     value, is_called = await sequence_position(execution, usable_sequence(execution, oid, Right.USAGE | Right.SELECT))
     return value if is_called else None
+
+
+async def sequence_data(execution: Execution, oid: int) -> str:
+    """Run pg_get_sequence_data(), and return the text of its row.  The fields are NULL unless the user may read such a sequence."""
+    try:
+        sequence = usable_sequence(execution, oid, Right.SELECT)
+    except (InsufficientPrivilegeError, UndefinedTableError, WrongObjectTypeError):
+        return "(,)"
+    value, is_called = await sequence_position(execution, sequence)
+    return f"({value},{is_called})"
 
 
 def current_value(execution: Execution, named: int | str) -> int:

@@ -48,7 +48,7 @@ WRITERS_WAIT_S = 2.0
 """Longest wait of `keep_writers_out` for open transactions, because new writers queue behind it."""
 _CHANGING = Right.UPDATE | Right.DELETE | Right.TRUNCATE
 _RIGHTS = {LockMode.ACCESS_SHARE: Right.SELECT, LockMode.ROW_EXCLUSIVE: Right.INSERT | _CHANGING}
-"""A mode needs one of these rights on the whole table; other modes need one of `_CHANGING`."""
+"""A mode needs one of these rights on the whole table; other modes need one of `_CHANGING`.  MAINTAIN allows all."""
 
 
 class TableChangedError(DeadlineExceededError):
@@ -104,7 +104,7 @@ class LockPlan:
             if (table.table_id, access.role.role_id) in seen:
                 continue
             seen.add((table.table_id, access.role.role_id))
-            if not access.rights(table) & _RIGHTS.get(self._statement.mode, _CHANGING):
+            if not access.rights(table) & (_RIGHTS.get(self._statement.mode, _CHANGING) | Right.MAINTAIN):
                 raise denied(table)
             yield from (table,) if isinstance(name, OnlyName) else execution.catalog.family(table.table_id)
             reader = execution.access if is_on(table.parameters, SECURITY_INVOKER) else access.of_role(table.owner_id)

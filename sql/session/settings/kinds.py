@@ -17,7 +17,7 @@ from functools import partial
 import msgspec
 
 from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
-from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
+from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS, PostgresVersion
 from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.parse.session.transactions import LEVELS
@@ -64,6 +64,12 @@ class Setting(msgspec.Struct, frozen=True):
     read: Callable[[str], str | None] = str
     allowed: tuple[str, ...] = ()
     is_fixed: bool = False
+    is_newer: bool | None = None
+    """True if only PostgreSQL 18 has it, False if only 15 does."""
+
+    def is_listed(self, postgres: PostgresVersion) -> bool:
+        """Say whether pg_settings and SHOW ALL have it.  Its name works in all versions."""
+        return self.is_newer in (None, postgres.has_newer_catalog)
 
     def is_ignored(self, name: str, text: str) -> bool:
         """Say whether a value asks for something that dsdb does not do: the setting has no effect, and the value is not its default."""
@@ -167,6 +173,8 @@ def _listed(text: str, description: str) -> Iterator[tuple[str, Setting]]:
     for word in split_at_blanks(text):
         (name, type_, *unit), (value, _, more) = word.partition("=")[0].split(":"), word.partition("=")[2].partition("/")
         found = Setting(value, description, type_, unit[0] if unit else None, least=-1, words=(value,) * (type_ == "enum"))
+        if name[0] in "+-":
+            name, found = name[1:], msgspec.structs.replace(found, is_newer=name[0] == "+")
         if type_ in ("integer", "real") and more:
             least, most = map(int if type_ == "integer" else float, more.split(","))
             found = msgspec.structs.replace(found, least=least, most=most)
@@ -250,8 +258,8 @@ SETTINGS: Mapping[str, Setting] = {
     "ivfflat.max_probes": Setting("32768", _ALWAYS_ITERATES, "integer", least=1, most=32_768),
     "ivfflat.probes": Setting("1", "As hnsw.ef_search. From the index's lists on, searches are exact.", "integer", least=1, most=32_768),
     "jit": _bool("off", "Without effect, because queries are not compiled to machine code."),
-    "lc_collate": Setting("C", "Order of text.", is_fixed=True),
-    "lc_ctype": Setting("C.UTF-8", "Letters of text.", is_fixed=True),
+    "lc_collate": Setting("C", "Order of text.", is_fixed=True, is_newer=False),
+    "lc_ctype": Setting("C.UTF-8", "Letters of text.", is_fixed=True, is_newer=False),
     "lc_messages": Setting("C", "Language of messages: always English.", read=_language),
     "lc_monetary": _only("C", "How money and to_char write currencies."),
     "lc_numeric": _only("C", "How to_char writes numbers."),

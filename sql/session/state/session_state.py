@@ -320,7 +320,8 @@ class SessionState:
 
     def shown_settings(self) -> list[tuple[str, str]]:
         """Return all settings as SHOW ALL prints them."""
-        return [(name, self.setting(name)) for name in sorted({*self.settings, *CONSTANTS})]
+        names = sorted({*self.settings, *CONSTANTS})
+        return [(name, self.setting(name)) for name in names if SETTINGS.get(name, OWN_SETTING).is_listed(self.settings.postgres)]
 
     def change_setting(self, name: str, value: str | None, *, is_local: bool = False) -> None:
         """Change a setting; None resets it.  is_local: until the end of the transaction.

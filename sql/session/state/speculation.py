@@ -34,7 +34,7 @@ _TRANSACTIONAL_LANGUAGES = frozenset({"sql", "plpgsql", INTERNAL_LANGUAGE})
 _TRANSACTIONAL_FUNCTIONS = frozenset(
     {
         # These only read.
-        *("CURSOR_KEY", "pg_sequence_last_value", *AWAITED_READS.values(), "OLD_ROW_VERSION"),
+        *("CURSOR_KEY", "pg_sequence_last_value", "SEQUENCE_DATA", *AWAITED_READS.values(), "OLD_ROW_VERSION"),
         # These write to the transaction's buffer.
         *("pg_notify", "ROW_VERSION", "NEW_ROW_VERSION"),
         # These run nested statements.

@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdb.sql.errors import UndefinedColumnError, UndefinedTableError
+from dsdb.sql.errors import InsufficientPrivilegeError, UndefinedColumnError, UndefinedTableError
 from tests.sql.pg_catalog.test_catalogue_reads import Client, run
 
 
@@ -40,5 +40,29 @@ def test_stored_queries_of_one_version_work_in_the_other() -> None:
             await each.rows("REFRESH MATERIALIZED VIEW m")
             assert await each.rows("SELECT DISTINCT daticulocale, num_done, f(), attndims FROM a, b, m") == [(None, 0, False, 1)]
             assert await each.rows("SELECT pg_get_viewdef('a') ~ 'daticulocale' AND pg_get_viewdef('b') ~ 'datlocale'") == [(True,)]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("granted", ["ALL ON t, m", "MAINTAIN ON t, m", "pg_maintain"])
+def test_maintain_allows_maintenance_but_no_schema_change(granted: str) -> None:
+    async def scenario(older: Client) -> None:
+        newer, ann = await newer_client(older), Client(older.database)
+        await older.script("CREATE ROLE ann; CREATE TABLE t (a int); CREATE INDEX i ON t (a); CREATE MATERIALIZED VIEW m AS SELECT 1")
+        await older.rows("GRANT ALL ON t, m TO ann")
+        await ann.rows("SET ROLE ann")
+        maintenance = ("REINDEX TABLE t", "REINDEX INDEX i", "CLUSTER t USING i", "REFRESH MATERIALIZED VIEW m")
+        for statement in maintenance:
+            with pytest.raises(InsufficientPrivilegeError):
+                await ann.rows(statement)
+        listed = "SELECT relacl::text FROM pg_class WHERE relname = 't'"
+        assert await older.rows(listed) == [("{root=arwdDxt/root,ann=arwdDxt/root}",)]
+        assert await newer.rows(listed) == [("{root=arwdDxtm/root,ann=arwdDxt/root}",)]
+        await newer.script(f"REVOKE ALL ON t, m FROM ann; GRANT {granted} TO ann")
+        await ann.script(";".join([*maintenance, "BEGIN; LOCK t; COMMIT"]))
+        with pytest.raises(InsufficientPrivilegeError):
+            await ann.rows("DROP INDEX i")
+        await older.rows(f"REVOKE {granted} FROM ann")
+        assert await ann.rows("SELECT has_table_privilege('t', 'MAINTAIN')") == [(False,)]
 
     run(scenario)

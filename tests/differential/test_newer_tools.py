@@ -1,0 +1,104 @@
+"""A node as PostgreSQL 18 has the catalogue of that version, and works with its programs and its subscribers."""
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from dsdb.cli.processes import ProcessCluster
+from tests.clients.install import find_newer
+from tests.deployment.loopback import wait_until
+from tests.differential.pg_dump import Tools, entries, new_database
+from tests.differential.postgres import run_postgres
+from tests.differential.test_pg_dump import ROLES, SCHEMA
+
+pytestmark = pytest.mark.long
+NEWER_SCHEMA = """
+    CREATE TABLE newer (a text COLLATE pg_c_utf8, b text COLLATE pg_unicode_fast, c text GENERATED ALWAYS AS (upper(a) || upper(b)) STORED);
+    INSERT INTO newer VALUES ('äß', 'äß'); GRANT SELECT, MAINTAIN ON newer TO pgdump_ann; CREATE PUBLICATION newer FOR TABLE newer;
+"""
+LISTINGS = "dconfig+ dD+ dO+ dp drg dRp+ dRs+ du+ dx l+"
+"""Those whose queries depend on the server's version."""
+
+
+class Pair(NamedTuple):
+    tools: Tools
+    postgres: str
+    node: str
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    if (programs := find_newer()) is None:
+        pytest.skip("PostgreSQL 18 is not installed")
+    with contextlib.ExitStack() as exits:
+        postgres, tools = exits.enter_context(run_postgres(programs, {"wal_retrieve_retry_interval": 100})), Tools(18, programs)
+        cluster = ProcessCluster(tmp_path_factory.mktemp("node"), nodes=1, options=["--postgres", "18"])
+        exits.callback(cluster.kill)
+        node = f"postgresql://root@{cluster.nodes[0].address}/defaultdb?sslmode=disable&gssencmode=disable"
+        tools.load(postgres, f"CREATE ROLE root SUPERUSER LOGIN; CREATE EXTENSION pg_stat_statements; {ROLES}")
+        tools.load(node, f"CREATE ROLE postgres SUPERUSER; {ROLES}")
+        yield Pair(tools, make_conninfo(postgres, user="root"), node)
+
+
+def rows(target: str, query: str) -> list[Any]:
+    with psycopg.connect(target) as connection:
+        return connection.execute(query.encode()).fetchall()
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        """SELECT relname, attnum, attname, atttypid = 21 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+        WHERE relkind IN ('r', 'v') AND attnum > 0 AND (relnamespace = 11 OR relname = 'pg_stat_statements')""",
+        "SELECT oid, rolname FROM pg_roles WHERE rolname ~ '^pg_'",
+        "SELECT name FROM pg_settings WHERE name ~ '^(enable_|io_|lc_|vacuum_)|parallel'",
+    ],
+    ids=["columns", "roles", "settings"],
+)
+def test_the_catalogue_has_the_same_names(pair: Pair, query: str) -> None:
+    assert set(rows(pair.node, query)) == set(rows(pair.postgres, query))
+
+
+def test_dumps_go_in_and_out(pair: Pair, tmp_path: Path) -> None:
+    tools, archive = pair.tools, str(tmp_path / "archive")
+    source, direct, back = [new_database(pair.postgres, name) for name in ("source", "direct", "back")]
+    ours = new_database(pair.node, "ours")
+    tools.load(source, SCHEMA.read_text() + NEWER_SCHEMA)
+    tools.run("pg_dump", "-Fc", "-d", source, "-f", archive)
+    for target in (direct, ours):
+        tools.run("pg_restore", "-d", target, archive)
+    tools.load(back, tools.dump(ours))
+    assert entries(tools.dump(back)) == entries(tools.dump(direct))
+    assert rows(ours, "SELECT c FROM newer") == [("ÄßÄSS",)]
+    tools.load(ours, "".join([f"\\{each}\n" for each in (*LISTINGS.split(), "d+ orders")]))
+
+
+def test_roles_go_in_and_out(pair: Pair) -> None:
+    def of_cy(server: str) -> list[str]:
+        lines = pair.tools.run("pg_dumpall", "--globals-only", "-d", server).splitlines()
+        return [line.replace("BY root", "BY postgres") for line in lines if " cy" in line]
+
+    pair.tools.load(pair.postgres, "CREATE ROLE cy IN ROLE pg_maintain; GRANT pgdump_ann TO cy WITH INHERIT FALSE, SET FALSE")
+    pair.tools.load(pair.node, "\n".join(script := of_cy(pair.postgres)))
+    assert of_cy(pair.node) == script
+
+
+def test_a_subscriber_copies_and_follows(pair: Pair) -> None:
+    source, target = [new_database(server, "published") for server in (pair.node, pair.postgres)]
+    table = """
+        CREATE TABLE t (a int PRIMARY KEY, b int GENERATED ALWAYS AS (-a) STORED) PARTITION BY LIST (a);
+        CREATE TABLE part PARTITION OF t DEFAULT;"""
+    published = "CREATE PUBLICATION p FOR TABLE t WITH (publish_via_partition_root); CREATE PUBLICATION q FOR TABLE part"
+    pair.tools.load(source, f"{table} INSERT INTO t VALUES (1); {published}")
+    pair.tools.load(target, f"{table} CREATE SUBSCRIPTION s CONNECTION '{source}' PUBLICATION p, q WITH (origin = none, enabled = false)")
+    pair.tools.load(target, "ALTER SUBSCRIPTION s SET (failover); ALTER SUBSCRIPTION s ENABLE")
+    wait_until(lambda: rows(target, "TABLE t") == [(1, -1)])
+    pair.tools.load(source, "UPDATE t SET a = 2")
+    wait_until(lambda: rows(target, "TABLE t") == [(2, -2)])
+    assert rows(target, "SELECT srrelid::regclass FROM pg_subscription_rel") == [("t",)]
+    pair.tools.load(target, "DROP SUBSCRIPTION s")
