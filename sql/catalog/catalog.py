@@ -9,6 +9,7 @@ Not here: how it is stored (`catalog_rows`), how a new version is made (`catalog
 """
 
 import itertools
+from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, TypeAlias
@@ -32,6 +33,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, PREDEFINED_BY_NAME
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
+from dsdb.sql.catalog.shared_map import SharedMap
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.types.sql_type import SqlType
@@ -46,6 +48,7 @@ SLICE_DESCRIPTORS = 8
 """Descriptors that are checked, encoded or decoded before other tasks may run: less than a millisecond."""
 _MEMBER = "member"
 """Members of all kinds share their dictionaries."""
+_IN_SCHEMAS = ("table", "sequence", _MEMBER)
 
 AnyDescriptor: TypeAlias = RoleDescriptor | DatabaseDescriptor | SchemaDescriptor | TableDescriptor | SequenceDescriptor | Member
 Changes: TypeAlias = Mapping[tuple[str, int], tuple[AnyDescriptor | None, AnyDescriptor | None]]
@@ -149,13 +152,22 @@ class Catalog:
                 _add_name(self._by_name.setdefault((kind, _parent_of(descriptor)), {}), descriptor)
 
     @cached_property
-    def _mentioned(self) -> dict[_Mention, tuple[int, ...]]:
+    def _mentioned(self) -> SharedMap[_Mention, tuple[int, ...]]:
         """Ids of the descriptors with each mention, ascending.  The small catalogues that plans keep seldom need them."""
-        mentioned: dict[_Mention, tuple[int, ...]] = {}
+        mentioned: SharedMap[_Mention, tuple[int, ...]] = SharedMap()
         for found in self._by_id.values():
             for number, descriptor in found.items():
-                _add_mentions(mentioned, _mentions(descriptor), number)
+                _toggle_mentions(mentioned, _mentions(descriptor), number)
         return mentioned
+
+    @cached_property
+    def objects(self) -> SharedMap[int, Any]:
+        """All relations and members by id, as they are stored.  `object_index` finds the differences between two versions by it."""
+        objects: SharedMap[int, Any] = SharedMap()
+        for shelf in _IN_SCHEMAS:
+            for number, descriptor in self._by_id[shelf].items():
+                objects.put(number, descriptor)
+        return objects
 
     def role(self, name: str) -> RoleDescriptor | None:
         """Find a role by name, also a predefined one."""
@@ -325,9 +337,24 @@ class Catalog:
         """List the members of a database in the order of `tables`."""
         return self._members([number for ids in self._in_schemas(_MEMBER, database_id) for number in ids])
 
+    def members_of_kind(self, database_id: int, kind: str) -> Sequence[Member]:
+        """List the members that have a KIND, in the order of `tables`."""
+        found, schemas = self._members(self._mentioned.get((_MEMBER, database_id, kind), ())), self._by_id["schema"]
+        return tuple(sorted(found, key=lambda each: (schemas[each.schema_id].name if each.schema_id in schemas else "", each.name)))
+
+    def members_using(self, table_id: int) -> Sequence[Member]:
+        """List the members whose stored texts read or write a table, oldest first."""
+        return self._members(self._mentioned.get(("read", table_id, ""), ()))
+
+    def contents(self, schema_id: int) -> Sequence[TableDescriptor | SequenceDescriptor | Member]:
+        """List the relations and members of a schema.  schema_id: as of `table`."""
+        members = self._members(itertools.chain.from_iterable(self._listed(_MEMBER, schema_id)))
+        return (*self._listed("table", schema_id), *self._listed("sequence", schema_id), *members)
+
     def publications(self, database_id: int) -> Sequence[PublicationDescriptor]:
         """List the publications of a database, oldest first."""
-        return tuple([self._by_id[_MEMBER][number] for number in self._mentioned.get(("publication", database_id, ""), ())])
+        ids = self._mentioned.get((_MEMBER, database_id, PublicationDescriptor.KIND), ())
+        return tuple([self._by_id[_MEMBER][number] for number in ids]) if ids else ()
 
     def statistics_objects(self, table_id: int) -> Sequence[StatisticsDescriptor]:
         """List the statistics objects of a table, oldest first."""
@@ -436,6 +463,7 @@ class Catalog:
         """Return a draft that has this version's barriers, watches and lease, and all descriptors of another catalogue."""
         draft = self._copy()
         draft._by_id, draft._by_name, draft._mentioned, draft._present = other._by_id, other._by_name, other._mentioned, other._present
+        draft.objects = other.objects
         draft._families, draft.temporary_schema_id, draft.version = other._families, other.temporary_schema_id, next(_draft_versions)
         return draft
 
@@ -452,12 +480,13 @@ class Catalog:
 
     def _copy(self) -> "Catalog":
         copied = Catalog.__new__(Catalog)
-        copied.__dict__.update(self.__dict__, _mentioned=self._mentioned)
+        copied.__dict__.update(self.__dict__, _mentioned=self._mentioned, objects=self.objects)
         return copied
 
     def _replace(self, base: "Catalog", news: Mapping[tuple[str, int], AnyDescriptor | None]) -> Iterator[None]:
         """Change a new copy of `base`, and yield after each descriptor.  A dictionary is copied when it first changes."""
         self._present, self._by_id, self._by_name = {}, dict(base._by_id), dict(base._by_name)
+        self._mentioned, self.objects = SharedMap(base._mentioned), SharedMap(base.objects)
         # Remove first: a new descriptor may take the name of a removed one.
         for kind, number in news:
             if (old := base._by_id[shelf := _shelf(kind)].get(number)) is not None:
@@ -471,11 +500,9 @@ class Catalog:
                 _add_name(_own(self._by_name, base._by_name, (shelf, _parent_of(new))), new)
                 if isinstance(new, SchemaDescriptor) and new.is_temporary:
                     self.temporary_schema_id = new.schema_id
-            before, after = _mentions(base._by_id[shelf].get(number)), _mentions(new)
-            if before != after and self._mentioned is base._mentioned:
-                self._mentioned = base._mentioned.copy()
-            _remove_mentions(self._mentioned, before - after, number)
-            _add_mentions(self._mentioned, after - before, number)
+            if shelf in _IN_SCHEMAS:
+                self.objects.put(number, new)
+            _toggle_mentions(self._mentioned, _changed_mentions(base._by_id[shelf].get(number), new), number)
             yield
         changed = [number for kind, number in news if kind == "table"] if base._families else []
         stale = {each for number in changed for version in (base, self) for each in version.ids_above(number)}
@@ -547,10 +574,11 @@ def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
 
 def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     """Return the names of a table's indexes and constraints, the ids of its row types and related tables, or what others belong to."""
-    if isinstance(descriptor, StatisticsDescriptor):
-        return {("statistics", descriptor.reference.table_id, "")}
-    if isinstance(descriptor, PublicationDescriptor):
-        return {("publication", descriptor.database_id, "")}
+    if isinstance(descriptor, Member):
+        read = {("read", each.table_id, "") for each in descriptor.table_references}
+        if isinstance(descriptor, StatisticsDescriptor):
+            read.add(("statistics", descriptor.reference.table_id, ""))
+        return {(_MEMBER, descriptor.database_id, descriptor.KIND), *read}
     if isinstance(descriptor, SequenceDescriptor) and descriptor.owner_table_id is not None:
         return {("owner", descriptor.owner_table_id, "")}
     if not isinstance(descriptor, TableDescriptor):
@@ -574,15 +602,20 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     return indexes | constraints | children | parents | used | {("row type", number, "") for number in row_type_ids if number}
 
 
-def _add_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:
-    for mention in mentions:
-        mentioned[mention] = tuple(sorted([*mentioned.get(mention, ()), number]))
+def _changed_mentions(old: AnyDescriptor | None, new: AnyDescriptor | None) -> set[_Mention]:
+    """Return the mentions that only one of two versions has.  Hundreds of tables may refer to both."""
+    if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor) and old.referenced_by:
+        changed = tuple({*old.referenced_by} ^ {*new.referenced_by})
+        old, new = msgspec.structs.replace(old, referenced_by=()), msgspec.structs.replace(new, referenced_by=changed)
+    return _mentions(old) ^ _mentions(new)
 
 
-def _remove_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:
+def _toggle_mentions(mentioned: SharedMap[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:
     for mention in mentions:
-        if left := tuple([each for each in mentioned.pop(mention) if each != number]):
-            mentioned[mention] = left
+        ids = mentioned.get(mention, ())
+        at = bisect_left(ids, number)
+        rest = ids[at + 1 :] if number in ids[at : at + 1] else (number, *ids[at:])
+        mentioned.put(mention, ids[:at] + rest or None)
 
 
 def _own(copied: dict[Any, dict[Any, Any]], shared: Mapping[Any, dict[Any, Any]], key: object) -> dict[Any, Any]:

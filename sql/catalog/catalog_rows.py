@@ -21,6 +21,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from operator import attrgetter
 from typing import Any, TypeAlias
 
 import msgspec
@@ -352,12 +353,10 @@ def _with_implicit_database(changes: Changes, catalog: Catalog) -> Changes:
 
 def _latest(changes: tuple[VersionChange, ...]) -> tuple[VersionChange, ...]:
     """Keep the latest changes, with at most CHANGES_MAX descriptors in all."""
-    named = 0
-    for index in range(len(changes) - 1, -1, -1):
-        named += len(changes[index].changed) + 1
-        if named > CHANGES_MAX:
-            return changes[index + 1 :]
-    return changes
+    first, named = 0, len(changes) + sum(map(len, map(attrgetter("changed"), changes)))
+    while named > CHANGES_MAX:
+        first, named = first + 1, named - len(changes[first].changed) - 1
+    return changes[first:]
 
 
 def _key_of_name(descriptor: AnyDescriptor | None) -> bytes | None:

@@ -65,6 +65,7 @@ class RecordingCatalog(Catalog):
         kept.temporary_schema_id = self.temporary_schema_id
         self.__dict__.update(kept.__dict__)
         self.__dict__.pop("_mentioned", None)
+        self.__dict__.pop("objects", None)
 
     def _recorded(self, answer: T, method: str, *arguments: int | str) -> T:
         self._lookups[method, arguments] = answer
@@ -166,6 +167,14 @@ class RecordingCatalog(Catalog):
     def members(self, database_id: int) -> Sequence[Member]:
         """List the members of a database."""
         return self._recorded(super().members(database_id), "members", database_id)
+
+    def members_of_kind(self, database_id: int, kind: str) -> Sequence[Member]:
+        """List the members of a database that have a KIND."""
+        return self._recorded(super().members_of_kind(database_id, kind), "members_of_kind", database_id, kind)
+
+    def contents(self, schema_id: int) -> Sequence[TableDescriptor | SequenceDescriptor | Member]:
+        """List the relations and members of a schema."""
+        return self._recorded(super().contents(schema_id), "contents", schema_id)
 
     def publications(self, database_id: int) -> Sequence[PublicationDescriptor]:
         """List the publications of a database."""

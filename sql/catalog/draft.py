@@ -35,7 +35,6 @@ from dsdb.sql.catalog.row_layouts import is_rewritten, is_same_definition
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
-from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -256,7 +255,7 @@ def _check_empty(schema: SchemaDescriptor, left: Catalog) -> None:
     """Check that nothing is left in a dropped schema: others may have created something there.  left: still has the schema."""
     database = left.descriptor("database", schema.database_id)
     enums = database.types if isinstance(database, DatabaseDescriptor) else ()
-    held: list[InSchema | EnumLabels] = [*left.relations(schema.database_id), *left.members(schema.database_id), *enums]
+    held: list[InSchema | EnumLabels] = [*left.contents(schema.schema_id), *enums]
     for each in held:
         if each.schema_id == schema.schema_id:
             message = f'could not serialize access: "{each.name}" was created in schema "{schema.name}" by another transaction'
@@ -268,7 +267,7 @@ def _check_public(changes: Changes, applied: Catalog) -> Iterator[None]:
     held: list[InSchema] = []
     for _, new in changes.values():
         if isinstance(new, DatabaseDescriptor) and not new.has_public:
-            held += [*applied.relations(new.database_id), *applied.members(new.database_id)]
+            held += applied.contents(new.database_id)
         elif isinstance(new, TableDescriptor | SequenceDescriptor | Member):
             held.append(new)
     for each in filter(is_in_public, held):
@@ -296,16 +295,15 @@ def _check_rewrites(changes: Changes, drafted: Catalog, applied: Catalog) -> Non
 
 def _check_views(changes: Changes, applied: Catalog) -> Iterator[None]:
     """Check that views and routines find all that they read: others may have made one of a table that this draft drops, or the reverse."""
-    held = [each for change in changes.values() for each in change if isinstance(each, TableDescriptor | Member)]
-    changed = {number for (kind, number) in changes if kind == "table" or kind in MEMBER_KINDS}
-    for database_id in sorted({each.database_id for each in held}):
-        views = [each for each in applied.unordered_relations(database_id) if isinstance(each, TableDescriptor) and each.references]
-        readers: list[TableDescriptor | Member] = [*views, *applied.members(database_id)]
-        for reader in readers:
-            yield
-            for reference in reader.table_references if isinstance(reader, Member) else reader.references:
-                if key_of(reader)[1] in changed or reference.table_id in changed:
-                    _check_reference(reference, reader, applied)
+    for (_, number), (old, new) in changes.items():
+        if not isinstance(old or new, TableDescriptor | Member):
+            continue
+        for reader in (new, *[each for each in applied.tables_using(number) if each.references], *applied.members_using(number)):
+            if isinstance(reader, Member) or (isinstance(reader, TableDescriptor) and reader.references):
+                yield
+                for reference in reader.table_references if isinstance(reader, Member) else reader.references:
+                    if reader is new or reference.table_id == number:
+                        _check_reference(reference, reader, applied)
 
 
 def _check_reference(reference: ViewReference, reader: TableDescriptor | Member, applied: Catalog) -> None:

@@ -16,6 +16,7 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 
+from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import (
     ColumnDescriptor,
@@ -44,7 +45,7 @@ ROUTINE = RoutineCall(
 )
 """What the functions of large objects are to a statement: a volatile routine that runs further statements as root."""
 
-_ListedT = TypeVar("_ListedT", bound=SchemaDescriptor | TableDescriptor | SequenceDescriptor)
+_ListedT = TypeVar("_ListedT", bound=SchemaDescriptor | TableDescriptor | SequenceDescriptor | Member)
 _ROLES = array_of(REGROLE)
 _COLUMNS: Mapping[str, Mapping[str, SqlType]] = {
     OBJECTS: {"oid": OID, "owner": REGROLE, "grantees": _ROLES, "letters": array_of(TEXT), "grantors": _ROLES},

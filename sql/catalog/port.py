@@ -90,6 +90,9 @@ class CatalogSnapshot(Protocol):
     def members(self, database_id: int) -> Sequence[Member]:
         """List the members of a database."""
 
+    def contents(self, schema_id: int) -> Sequence[TableDescriptor | SequenceDescriptor | Member]:
+        """List the relations and members of a schema."""
+
     def publications(self, database_id: int) -> Sequence[PublicationDescriptor]:
         """List the publications of a database."""
 

@@ -127,6 +127,9 @@ class InstalledExtension(MemberObject[ExtensionDescriptor]):
         """Yield its schema."""
         return iter(()) if self.desc.is_in_catalog else super().needs()
 
+    def unlisted_tables(self) -> None:
+        """Return None, because any object may use it."""
+
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the objects that use it."""
         return (each for each in objects if self.name in extensions_used_by(each))

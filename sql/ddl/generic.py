@@ -71,7 +71,7 @@ def plan_drop(statement: DropObjects, binder: StatementBinder) -> DdlPlan:
         found: dict[object, CatalogObject] = {}
         for name in statement.names:
             try:
-                dropped = graph.find(name)
+                dropped = graph.find(name, has_hint=not statement.if_exists)
             except _MISSING as error:
                 if not statement.if_exists:
                     raise

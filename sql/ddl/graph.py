@@ -4,17 +4,21 @@ Invariants:
 - The graph is derived from one version of the catalogue when a statement needs it.  It is never stored, so it cannot be out of date.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from typing import TypeAlias
 
-from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.catalog import schema_of
+from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.large_objects import users_own
+from dsdb.sql.catalog.object_index import Finder, ObjectIndex
+from dsdb.sql.catalog.rights import Access, InSchema
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.ddl.collations import UserCollation
 from dsdb.sql.ddl.core.objects import NORMAL, CatalogObject, Place, check_schema_right
-from dsdb.sql.ddl.core.relation_index import RelationDescriptor, RelationIndex
 from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.extensions import InstalledExtension
 from dsdb.sql.ddl.publications import Publication, PublicationSchema, PublicationTable
@@ -37,6 +41,7 @@ from dsdb.sql.ddl.types.domains import Domain, DomainConstraint
 from dsdb.sql.ddl.types.enums import Enum
 from dsdb.sql.ddl.types.objects import UserType
 from dsdb.sql.ddl.types.ranges import RangeType
+from dsdb.sql.errors import UndefinedTableError
 from dsdb.sql.parse.object_names import ObjectName
 
 KINDS: tuple[type[CatalogObject], ...] = (
@@ -78,11 +83,11 @@ _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, Tablespace, *KINDS)
 _PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
 NON_RELATION_KINDS = tuple([kind for kind in KINDS if kind not in (Table, SequenceObject, *_PART_KINDS)])
 _Kinds: TypeAlias = Collection[type[CatalogObject]]
-_BY_DEPENDENCY = RelationIndex()
-"""By the ids that relations and their parts need.  So a DROP does not look into the tables that it cannot reach."""
+_BY_DEPENDENCY = ObjectIndex()
+"""By the ids that routines, relations and their parts need, except their own schemas.  So a DROP looks only at what it can reach."""
 
 
-def with_parts(place: Place, desc: RelationDescriptor, kinds: _Kinds = _PART_KINDS) -> list[CatalogObject]:
+def with_parts(place: Place, desc: TableDescriptor | SequenceDescriptor, kinds: _Kinds = _PART_KINDS) -> list[CatalogObject]:
     """Return the object of a relation, and after it those of its parts of some kinds."""
     tables = [desc] if isinstance(desc, TableDescriptor) else []
     parts = [kind(place, table, part) for table in tables for kind in _PART_KINDS if kind in kinds for part in kind.parts_of(table)]
@@ -95,20 +100,26 @@ class ObjectGraph:
     def __init__(self, place: Place) -> None:
         self.place = place
 
-    def find(self, name: ObjectName) -> CatalogObject:
-        """Find the object that a statement names, in a schema that the user may use.  Raises SqlErrors."""
+    def find(self, name: ObjectName, *, has_hint: bool = True) -> CatalogObject:
+        """Find the object that a statement names, in a schema that the user may use.  Raises SqlErrors.
+
+        has_hint: the error for a missing relation suggests a similar name, which takes a look at all.
+        """
         place, path = self.place, name.table or name.parts
         self._check_usage(path)
         if len(path) > 1 and path[-2] not in VIRTUAL_SCHEMAS:
             place.names.schema(path[-2])
         kinds = [kind for kind in _NAMED_KINDS if name.kind in kind.WORDS]
-        for extension in InstalledExtension.installed(place, self.objects) if InstalledExtension in kinds else ():
-            if extension.name == str(name):
-                return extension
         for kind in kinds:
             if (found := kind.find(name, place)) is not None:
                 return found
-        raise (kinds[0] if kinds else UserType).missing(name, place)
+        for extension in InstalledExtension.installed(place, self.objects) if InstalledExtension in kinds else ():
+            if extension.name == str(name):
+                return extension
+        error = (kinds[0] if kinds else UserType).missing(name, place)
+        if has_hint and isinstance(error, UndefinedTableError) and kinds[0] in (Table, SequenceObject):
+            raise UndefinedTableError(error.message, hint=place.names.hint_of(name.parts))
+        raise error
 
     def find_any_relation(self, name: ObjectName) -> CatalogObject:
         """Do the same for GRANT and COMMENT, in which TABLE stands for any relation, and which have other errors for relations."""
@@ -138,34 +149,38 @@ class ObjectGraph:
 
     @cached_property
     def _users(self) -> dict[int, list[tuple[CatalogObject, str]]]:
-        """The dependents of each id, except for relations and their parts."""
+        """The dependents of each id, except for routines, relations and their parts."""
         users: dict[int, list[tuple[CatalogObject, str]]] = {}
-        for each in [each for kind in NON_RELATION_KINDS for each in kind.every(self.place)]:
+        for each in [each for kind in NON_RELATION_KINDS if kind is not Routine for each in kind.every(self.place)]:
             for need in each.needs():
                 users.setdefault(need.object_id, []).append((each, need.deptype))
         return users
 
-    def _needs_of(self, desc: RelationDescriptor) -> list[int]:
-        return [need.object_id for part in with_parts(self.place, desc) for need in part.needs()]
+    def _indexed_objects(self, desc: InSchema, kinds: _Kinds = _PART_KINDS) -> list[CatalogObject]:
+        if isinstance(desc, Member):
+            return [Routine(self.place, desc)] if isinstance(desc, RoutineDescriptor) else []
+        return with_parts(self.place, desc, kinds)
+
+    def _needs_of(self, desc: InSchema) -> set[int]:
+        return {need.object_id for part in self._indexed_objects(desc) for need in part.needs()} - {0, schema_of(desc)}
 
     @cached_property
-    def _relations_needing(self) -> Callable[[int], list[RelationDescriptor]]:
+    def _finder(self) -> Finder:
         return _BY_DEPENDENCY.finder(self.place.catalog, self.place.database.database_id, self._needs_of)
 
     async def prepare(self) -> None:
         """Derive in slices what the first call of `dependents` would derive for all tables at once."""
-        self._relations_needing = await _BY_DEPENDENCY.finder_in_slices(self.place.catalog, self.place.database.database_id, self._needs_of)
+        self._finder = await _BY_DEPENDENCY.finder_in_slices(self.place.catalog, self.place.database.database_id, self._needs_of)
 
-    def _users_of(self, number: int, relations: Sequence[RelationDescriptor], kinds: _Kinds) -> list[tuple[CatalogObject, str]]:
-        parts = [part for desc in relations for part in with_parts(self.place, desc, kinds)]
+    def _users_of(self, number: int, candidates: Sequence[InSchema], kinds: _Kinds) -> list[tuple[CatalogObject, str]]:
+        parts = [part for desc in candidates for part in self._indexed_objects(desc, kinds)]
         return [
             *self._users.get(number, ()),
             *[(part, need.deptype) for part in parts for need in part.needs() if need.object_id == number],
         ]
 
-    def _all(self) -> Iterator[CatalogObject]:
-        """Yield `objects`, which are listed only if the caller asks for the first."""
-        yield from self.objects
+    def _objects_of(self, tables: Sequence[TableDescriptor] | None) -> list[CatalogObject]:
+        return self.objects if tables is None else [part for table in tables for part in with_parts(self.place, table)]
 
     def dependents(self, needed: CatalogObject, kinds: _Kinds | None = None) -> list[tuple[CatalogObject, str]]:
         """Return the objects that directly depend on one, oldest first, each with the type of its dependency.
@@ -180,9 +195,11 @@ class ObjectGraph:
         if isinstance(needed, Column):
             catalog, column = self.place.catalog, (needed.table.table_id, needed.desc.column_id)
             tables = {each.table_id: each for each in (*catalog.family(column[0])[:1], *catalog.tables_using(column[0]))}
-            relations: list[RelationDescriptor] = [*tables.values(), *catalog.owned_sequences(column[0])]
-            for user in {each.key: each for each, _ in self._users_of(column[0], relations, kinds)}.values():
+            candidates: list[InSchema] = [*catalog.members_using(column[0]), *tables.values(), *catalog.owned_sequences(column[0])]
+            for user in {each.key: each for each, _ in self._users_of(column[0], candidates, kinds)}.values():
                 yield from ((user, need.deptype) for need in user.needed_columns() if (need.object_id, need.column_id) == column)
         elif needed.object_id:
-            yield from self._users_of(needed.object_id, self._relations_needing(needed.object_id), kinds)
-            yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._all()))
+            catalog, number = self.place.catalog, needed.object_id
+            candidates = [*self._finder.objects(number), *catalog.contents(number)]
+            yield from self._users_of(number, users_own(catalog, self.place.database.database_id, candidates), kinds)
+            yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._objects_of(needed.unlisted_tables())))

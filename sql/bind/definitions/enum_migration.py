@@ -29,6 +29,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_index import tables_naming
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA, StoredText, Use, texts_of, with_texts
@@ -82,9 +83,9 @@ def replace_dependent(editor: CatalogEditor, old: TableDescriptor, new: TableDes
 def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: Session) -> None:
     """Migrate all texts of the session's database that name some types.  Raises SqlErrors."""
     binder = StatementBinder(editor.catalog, session, never_run)
-    for table in editor.catalog.relations(binder.database.database_id) if types else ():
-        if isinstance(table, TableDescriptor) and (new := with_type_ids(table, [labels.name for labels in types], binder)) != table:
-            replace_dependent(editor, table, new)
+    names = [labels.name for labels in types]
+    for table in tables_naming(editor.catalog, binder.database.database_id, names) if names else ():
+        replace_dependent(editor, table, with_type_ids(table, names, binder))
 
 
 def _tree_and_binding(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> tuple[exp.Expr, Callable[[exp.Expr], None]]:

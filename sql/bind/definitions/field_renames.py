@@ -31,6 +31,7 @@ from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_index import objects_naming
 from dsdb.sql.catalog.stored.texts import Use, texts_of, with_texts
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_expression
@@ -40,6 +41,8 @@ Binding = tuple[str, Callable[[], object]]
 """A stored text, and the function that binds it."""
 _CALL_IN_FROM = deferrable_pattern(r'(?:pg_proc\."\d+"|\bunnest\(|populate_record)', re.IGNORECASE)
 """The functions that may give rows of a named type."""
+ROW_FUNCTIONS = ("pg_proc", "unnest", "populate_record", *[f"json{b}_populate_record{s}" for b in ("", "b") for s in ("", "set")])
+"""The same, as whole words."""
 
 
 def bindings(held: TableDescriptor | Member, binder: StatementBinder) -> Iterator[Binding]:
@@ -78,9 +81,7 @@ def follow_fields(type_id: int, fields: Mapping[str, str | None], editor: Catalo
     fields: the old name of each present one, in their order; None for a new one.  before: binds with the old fields.
     """
     database_id, renames = before.database.database_id, {old: new for new, old in fields.items() if old is not None and old != new}
-    for old in (*before.catalog.relations(database_id), *before.catalog.members(database_id)):
-        if not isinstance(old, TableDescriptor | Member):
-            continue
+    for old in objects_naming(editor.catalog, database_id, [*renames, *ROW_FUNCTIONS]):
         with noting() as notes:
             for text, bind in bindings(old, before):
                 if may_expand_rows(text) or any(may_name(text, name) for name in renames):

@@ -182,7 +182,7 @@ def _constraint_clauses(trees: Sequence[exp.Expr]) -> Iterator[exp.OnConflict]:
 
 def follow_constraint(table: TableDescriptor, old: str, new: str, editor: CatalogEditor) -> None:
     """Give a constraint its new name in all bodies."""
-    for routine in editor.catalog.members(table.database_id):
+    for routine in editor.catalog.members_using(table.table_id):
         if isinstance(routine, RoutineDescriptor) and (table.table_id, old) in conflict_targets(routine):
             editor.put(_with_renamed_constraint(routine, (table.table_id, old), new))
             editor.excused.add((routine.KIND, routine.routine_id))

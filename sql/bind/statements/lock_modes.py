@@ -69,10 +69,9 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
         case Declare() | CreateTable():
             yield from _stronger(bound.query, names)
         case DropObjects(cascade=True, tag="DROP SCHEMA"):
-            ids = [names.schema_id(str(name)) for name in bound.names]
-            for table in (*names.catalog.tables(names.database_id), *names.catalog.views(names.database_id)):
-                if (table.schema_id or table.database_id) in ids:
-                    yield table, LockMode.ACCESS_EXCLUSIVE
+            for schema_id in filter(None, [names.schema_id(str(name)) for name in bound.names]):
+                tables = [each for each in names.catalog.contents(schema_id) if isinstance(each, TableDescriptor)]
+                yield from [(table, LockMode.ACCESS_EXCLUSIVE) for table in tables]
         case DropObjects(tag="DROP TABLE"):
             for table in filter(None, [_table_of(name.parts, names) for name in bound.names]):
                 yield from [

@@ -10,11 +10,13 @@ import re
 from collections.abc import Iterable
 
 from dsdb.large_imports import deferrable_pattern
-from dsdb.sql.catalog.catalog import Changes
+from dsdb.sql.catalog.catalog import Catalog, Changes
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_index import ObjectIndex
 from dsdb.sql.catalog.port import CatalogSnapshot
+from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
 from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in
 from dsdb.sql.errors import DependentObjectsError
@@ -33,6 +35,8 @@ _IMPLIED = {
 """The operators that some words stand for."""
 _OPERATOR = deferrable_pattern(rf"(?:\(\s*({_NAME})\s*\.\s*)?((?<!:)[-+*/<>=~!@#%^&|`?]+|\b(?:{'|'.join(_IMPLIED)})\b)", re.IGNORECASE)
 """The same for an operator."""
+_CALLERS = ObjectIndex()
+"""Under the key True: the tables that `has_indexed_routines`."""
 
 
 def fixed_names(routine: RoutineDescriptor, catalog: CatalogSnapshot) -> Names:
@@ -52,6 +56,10 @@ def indexed_routine_ids(index: IndexDescriptor) -> set[int]:
 def has_indexed_routines(table: TableDescriptor) -> bool:
     """Tell whether an index or the partition key of a table calls a user's function."""
     return any(indexed_routine_ids(index) for index in table.indexes if index.expressions or index.predicate) or bool(_key_ids(table))
+
+
+def _calls_routines(desc: InSchema) -> list[bool]:
+    return [True] if isinstance(desc, TableDescriptor) and has_indexed_routines(desc) else []
 
 
 def _key_ids(table: TableDescriptor) -> set[int]:
@@ -103,9 +111,9 @@ def changed_code(changes: Changes) -> set[int]:
     return {each.database_id for pair in changes.values() for each in pair if isinstance(each, kinds)}
 
 
-def check_indexed_routines(before: CatalogSnapshot, after: CatalogSnapshot, database_ids: Iterable[int]) -> None:
+def check_indexed_routines(before: CatalogSnapshot, after: Catalog, database_ids: Iterable[int]) -> None:
     """Check that a change of routines leaves all index entries, and the partitions of rows, right.  Raises DependentObjectsError."""
-    for table in [table for number in sorted(database_ids) for table in after.tables(number) if has_indexed_routines(table)]:
+    for table in [table for number in sorted(database_ids) for table in _CALLERS.finder(after, number, _calls_routines).tables(True)]:
         if (earlier := before.table_by_id(table.table_id)) is None:
             continue
         users = [("index", index.name, indexed_routine_ids(index)) for index in table.indexes if earlier.index(index.index_id) is not None]

@@ -11,7 +11,7 @@ Invariants:
 - An object names its dependencies.  Nothing stores its dependents, which `dsdb.sql.ddl.graph` derives.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, ClassVar, Generic, NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
 import msgspec
@@ -24,6 +24,7 @@ from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, named_types_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
+from dsdb.sql.catalog.object_index import tables_with_type
 from dsdb.sql.catalog.rights import Access, Owned, kind_of_owned
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
@@ -194,6 +195,10 @@ class CatalogObject:
         """Yield the columns that it uses, of tables that it `needs`.  This may parse texts, so it is asked only if columns matter."""
         yield from ()
 
+    def unlisted_tables(self) -> Sequence[TableDescriptor] | None:
+        """Return the tables whose parts may be `unlisted_dependents`; None if any object may be one."""
+        return ()
+
     def unlisted_dependents(self, objects: Iterable["CatalogObject"]) -> Iterator["CatalogObject"]:
         """Yield those of some objects that need it although they do not have its id."""
         yield from ()
@@ -308,8 +313,8 @@ class MemberObject(DescribedObject[MemberT]):
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List the members of the kind."""
-        members: list[Any] = [each for each in place.catalog.members(place.database.database_id) if type(each) is cls.DESCRIPTOR]
-        return [cls(place, each) for each in members]
+        members: Sequence[Any] = place.catalog.members_of_kind(place.database.database_id, cls.DESCRIPTOR.KIND)
+        return [cls(place, each) for each in members if type(each) is cls.DESCRIPTOR]
 
     def needs(self) -> Iterator[Dependency]:
         """Yield its schema, its types, and all that its texts name."""
@@ -336,7 +341,7 @@ class RelationObject(DescribedObject[_RelationT]):
         """Return the error for a name that no relation of the kind has."""
         other, noun = place.names.relation(name.parts), name.kind.lower()
         if other is None:
-            return UndefinedTableError(f'{noun} "{name.parts[-1]}" does not exist', hint=place.names.hint_of(name.parts))
+            return UndefinedTableError(f'{noun} "{name.parts[-1]}" does not exist')
         actual = kind_of_owned(other)
         return WrongObjectTypeError(f'"{other.name}" is not a {noun}', hint=f"Use DROP {actual.upper()} to remove a {actual}.")
 
@@ -357,9 +362,8 @@ class RelationObject(DescribedObject[_RelationT]):
 def renew_types(editor: CatalogEditor, database_id: int) -> None:
     """Give all tables of a database the types as the editor has them, whoever owns the tables.  Raises ObjectInUseError."""
     draft = editor.catalog.changed(editor.changes)
-    for table in draft.relations(database_id):
-        if isinstance(table, TableDescriptor):
-            replace_dependent(editor, table, with_current_types(table, draft))
+    for table in tables_with_type(draft, database_id, lambda type_: draft.present_type(type_) != type_):
+        replace_dependent(editor, table, with_current_types(table, draft))
 
 
 def visible_column(table: TableDescriptor, name: str) -> ColumnDescriptor:

@@ -206,7 +206,7 @@ def add_primary_key(
 def _forget_in_views(alteration: Alteration, hidden: Set[int]) -> None:
     """Remove the columns of the hidden key from the references of views, in which version b55d6884 listed them."""
     table = alteration.table
-    for view in alteration.editor.catalog.views(table.database_id):
+    for view in alteration.editor.catalog.tables_using(table.table_id):
         references = tuple(
             _replace(each, columns=tuple([column for column in each.columns if column[0] not in hidden]))
             if each.table_id == table.table_id

@@ -6,12 +6,14 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.ddl.core.objects import CatalogObject
 from dsdb.sql.ddl.core.removal import dependents_error, remove_objects
 from dsdb.sql.ddl.routines.functions import Routine
+from dsdb.sql.ddl.sequences import SequenceObject
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import Column, Table, ViewQuery
 from dsdb.sql.ddl.tables.policies import Policy
@@ -29,7 +31,9 @@ async def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescript
     """
     table = alteration.table
     targets = {(table.table_id, index.name) for index in dropped}
-    routines = [each for each in Routine.every(alteration.graph().place) if alteration.editor.current(each.desc)]
+    place = alteration.graph().place
+    members = filter(alteration.editor.current, place.catalog.members_using(table.table_id))
+    routines = [Routine(place, each) for each in members if isinstance(each, RoutineDescriptor)]
     await _drop_dependents(
         alteration, [each for each in routines if targets.intersection(conflict_targets(each.desc))], what, cascade=cascade
     )
@@ -96,8 +100,14 @@ def _reads(policy: Policy, table: TableDescriptor, column: ColumnDescriptor) -> 
 async def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
     """Drop the views and other columns' defaults that use a sequence of this one.  Raises DependentObjectsError without `cascade`."""
     table, catalog = alteration.table, alteration.editor.catalog
-    own = {each.sequence_id: each.name for each in catalog.owned_sequences(table.table_id) if owning_column(table, each) == column}
-    for known in catalog.tables(table.database_id) if own else ():
+    sequences = [each for each in catalog.owned_sequences(table.table_id) if owning_column(table, each) == column]
+    if not sequences:
+        return
+    own, graph = {each.sequence_id: each.name for each in sequences}, alteration.graph()
+    await graph.prepare()
+    ids = {user.stored_in[1] for each in sequences for user, _ in graph.dependents(SequenceObject(graph.place, each))}
+    relations = list(filter(None, map(catalog.table_by_id, sorted({table.table_id, *ids}))))
+    for known in [each for each in relations if not each.is_view]:
         for user in alteration.other(known.table_id).columns:
             used = sorted(own.keys() & (ids_in(user.default or "") if user.identity is None else {user.identity.sequence_id}))
             if not used or (known.table_id, user) == (table.table_id, column):
@@ -112,8 +122,7 @@ async def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, 
             alteration.replace_other(_replace(holder, columns=tuple(columns)))
             if holder.table_id != table.table_id:
                 alteration.editor.excused.add(("table", holder.table_id))
-    relations = catalog.relations(table.database_id) if own else ()
-    views = [each for each in relations if isinstance(each, TableDescriptor) and not own.keys().isdisjoint(ids_in(each.query or ""))]
+    views = [each for each in relations if not own.keys().isdisjoint(ids_in(each.query or ""))]
     found = [Table(alteration.graph().place, each) for each in views if alteration.editor.current(each)]
     await _drop_dependents(alteration, found, alteration.describe(column), cascade=cascade)
 

@@ -92,6 +92,12 @@ class Table(RelationObject[TableDescriptor]):
         if self.desc.query is not None:
             yield from map(type_dependency, named_types_of(self.desc.columns))
 
+    def unlisted_tables(self) -> list[TableDescriptor]:
+        """Return the tables that use the parents of a partition."""
+        catalog = self.place.catalog
+        above = catalog.ancestors(self.object_id) if self.desc.referenced_by else ()
+        return list({each.table_id: each for parent in above for each in catalog.tables_using(parent.table_id)}.values())
+
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the foreign keys that refer to the rows of a partition through its parents."""
         yield from super().unlisted_dependents(objects)

@@ -19,18 +19,19 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.enum_migration import replace_dependent
-from dsdb.sql.bind.definitions.field_renames import bindings, follow_fields, may_expand_rows, may_name
+from dsdb.sql.bind.definitions.field_renames import ROW_FUNCTIONS, bindings, follow_fields, may_expand_rows, may_name
 from dsdb.sql.bind.definitions.views import present_types
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
-from dsdb.sql.catalog.code.named_types import contains_type, with_each_type
+from dsdb.sql.catalog.code.named_types import contains_type, id_of_type, types_within, with_each_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_index import ObjectIndex, objects_naming, stored_texts
+from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.catalog.stored.texts import ids_in, texts_of
-from dsdb.sql.ddl.core.relation_index import RelationDescriptor, RelationIndex
+from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in, texts_of, type_ids_in
 from dsdb.sql.ddl.tables.row_copies import without_fields
 from dsdb.sql.errors import (
     DependentObjectsError,
@@ -46,12 +47,10 @@ from dsdb.sql.types.sql_type import SqlType
 _FIELD_OF = r"[)\]]\s*\.\s*"
 _ROW_ARRAY = r'(?:array_agg\(|ARRAY\[|ARRAY\( ?SELECT )(?:\w+|"[^"]+")(?:\.\*)?[ ,)\]]'
 """An array of whole rows, which names no type."""
-_FIELD_TAKERS = RelationIndex()
-"""Under the key True: the tables and views whose texts may take a field from a row."""
-_ROW_EXPANDERS = RelationIndex(
-    lambda relations: [each for each in relations if isinstance(each, TableDescriptor) and (each.query or each.policies or each.rules)]
-)
-"""The tables and views whose texts `may_expand_rows`, by the ids that may give them a row type."""
+_INDIRECT_USERS = ObjectIndex()
+"""Under "field": the objects whose texts may take a field from a row; under "any": the tables whose texts may meet any type."""
+_ROW_EXPANDERS = ObjectIndex()
+"""The objects whose texts `may_expand_rows`, by the ids that may give them a row type; under "result", the routines that may be called."""
 
 
 def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
@@ -68,25 +67,24 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
         return True
     if not lost:
         return False
-    others = [each for each in _FIELD_TAKERS.finder(catalog, old.database_id, _takes_fields)(True) if isinstance(each, TableDescriptor)]
-    texts = [stored.text for table in (new, *others) for stored in texts_of(table)]
-    for member in catalog.members(old.database_id):
-        member.with_texts(lambda text: _noted(text, texts))
+    others = _INDIRECT_USERS.finder(catalog, old.database_id, _indirect_uses).objects("field")
+    texts = [text for each in (new, *others) for text in stored_texts(each)]
     return any(_may_take(text, name) for name in lost for text in texts)
 
 
 def _expanding_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     """Return the stored texts in which a function in FROM may give rows of a table."""
-    routines = [each for each in catalog.members(table.database_id) if isinstance(each, RoutineDescriptor)]
+    finder = _ROW_EXPANDERS.finder(catalog, table.database_id, _expanded_ids)
+    routines = [each for each in finder.objects("result") if isinstance(each, RoutineDescriptor)]
     ids = [table.table_id, *[each.routine_id for each in routines if contains_type(each.result, table.table_id)]]
-    find = _ROW_EXPANDERS.finder(catalog, table.database_id, _expanded_ids)
-    texts = [stored.text for number in ids for each in find(number) if isinstance(each, TableDescriptor) for stored in texts_of(each)]
-    texts += [each.body for each in routines if each.is_standard_body and not set(ids).isdisjoint(ids_in(each.body))]
-    return list(filter(may_expand_rows, texts))
+    return [text for each in finder.objects(*ids) for text in stored_texts(each) if may_expand_rows(text)]
 
 
-def _expanded_ids(desc: RelationDescriptor) -> Iterator[int]:
-    if isinstance(desc, TableDescriptor):
+def _expanded_ids(desc: InSchema) -> Iterator[int | str]:
+    if isinstance(desc, RoutineDescriptor):
+        yield from ["result"] if any(map(id_of_type, types_within(desc.result))) else ()
+        yield from ids_in(desc.body) if desc.is_standard_body and may_expand_rows(desc.body) else ()
+    elif isinstance(desc, TableDescriptor) and (desc.query or desc.policies or desc.rules):
         for text in filter(may_expand_rows, [stored.text for stored in texts_of(desc)]):
             yield from ids_in(text)
             yield from [each.table_id for each in desc.references if "unnest(" in text and re.search(_ROW_ARRAY, text)]
@@ -97,14 +95,12 @@ def _may_shift(text: str, added: Sequence[str]) -> bool:
     return any(word in text for word in ("WITH ORDINALITY", "ROWS FROM") if added) or any(may_name(text, name) for name in added)
 
 
-def _takes_fields(desc: RelationDescriptor) -> list[bool]:
-    texts = texts_of(desc) if isinstance(desc, TableDescriptor) else ()
-    return [True for stored in texts if re.search(_FIELD_OF, stored.text)]
-
-
-def _noted(text: str, texts: list[str]) -> str:
-    texts.append(text)
-    return text
+def _indirect_uses(desc: InSchema) -> Iterator[str]:
+    texts = stored_texts(desc)
+    if any(re.search(_FIELD_OF, text) for text in texts):
+        yield "field"
+    if isinstance(desc, TableDescriptor) and (desc.policies or any(type_ids_in(text) or routine_ids_in(text) for text in texts)):
+        yield "any"
 
 
 def _lost_fields(old: SqlType, new: SqlType) -> list[str]:
@@ -142,12 +138,13 @@ def retype_views(table: TableDescriptor, binder: StatementBinder, editor: Catalo
 
     A view whose rows a table stores keeps its types.
     """
-    catalog, read = binder.catalog, {table.table_id}
-    views = [each for each in catalog.relations(table.database_id) if isinstance(each, TableDescriptor) and each.is_view]
-    while more := {view.table_id for view in views if any(each.table_id in read for each in view.references)} - read:
-        read |= more
-    read.remove(table.table_id)
-    for view in [each for each in views if each.table_id in read and not catalog.tables_with_row_type(each.table_id)]:
+    catalog, read, views = binder.catalog, [table.table_id], dict[int, TableDescriptor]()
+    for number in read:
+        for each in catalog.tables_using(number):
+            if each.is_view and each.table_id not in read and any(used.table_id == number for used in each.references):
+                read.append(each.table_id)
+                views[each.table_id] = each
+    for view in [each for each in views.values() if not catalog.tables_with_row_type(each.table_id)]:
         columns = [
             replace(each, type=now) if without_modifiers(now) == without_modifiers(each.type) else each
             for each, now in zip(view.columns, present_types(view, binder), strict=True)
@@ -184,8 +181,7 @@ def follow_row_change(
             StatementBinder(editor.catalog, session, never_run).as_root(),
         )
     binder = StatementBinder(editor.catalog.changed(editor.changes), session, never_run).as_root()
-    tables = _tables(binder.database.database_id, binder.catalog)
-    for table in tables:
+    for table in filter(None, map(binder.catalog.table_by_id, binder.catalog.tables_with_row_type(type_id))):
         users = [column for column in table.columns if contains_type(column.type, type_id)]
         is_bound = any(contains_type(each, type_id) for each in table.partition_types())
         if users and (not keeps_values or (dropped and is_bound)) and not table.is_view:
@@ -202,8 +198,9 @@ def follow_row_change(
 
 def _check_users(type_id: int, lost: Sequence[str], what: str, binder: StatementBinder) -> None:
     """Check that the stored texts which can meet a changed type still bind.  Raises DependentObjectsError, and other SqlErrors."""
-    members = binder.catalog.members(binder.database.database_id)
-    for domain in members:
+    catalog, database_id = binder.catalog, binder.database.database_id
+    members = [each for each in objects_naming(catalog, database_id, [*lost, *ROW_FUNCTIONS]) if isinstance(each, Member)]
+    for domain in catalog.members_of_kind(database_id, DomainDescriptor.KIND):
         if isinstance(domain, DomainDescriptor):
             _check_domain(domain, what, binder)
     users: list[TableDescriptor | Member] = [*members, *_possible_users(type_id, binder)]
@@ -229,15 +226,10 @@ def _check_domain(domain: DomainDescriptor, what: str, binder: StatementBinder) 
             raise DependentObjectsError(f'{what} because constraint "{check.name}" depends on it', detail=error.message) from None
 
 
-def _tables(database_id: int, catalog: Catalog) -> list[TableDescriptor]:
-    return [each for each in catalog.relations(database_id) if isinstance(each, TableDescriptor)]
-
-
 def _possible_users(type_id: int, binder: StatementBinder) -> Iterator[TableDescriptor]:
     """Yield the tables and views whose stored texts can meet a type: they have it, read a table that has it, or name a type or routine."""
-    tables = _tables(binder.database.database_id, binder.catalog)
-    holders = {type_id, *(table.table_id for table in tables if _has_type(table, type_id))}
-    for table in tables:
-        read = {table.table_id, *(reference.table_id for reference in table.references)}
-        if table.policies or not holders.isdisjoint(read) or any(ids_in(stored.text) for stored in texts_of(table)):
-            yield table
+    catalog = binder.catalog
+    holders = [type_id, *catalog.tables_with_row_type(type_id)]
+    tables = _INDIRECT_USERS.finder(catalog, binder.database.database_id, _indirect_uses).tables("any")
+    tables += [each for number in holders for each in catalog.tables_using(number) if each.references]
+    yield from filter(None, map(catalog.table_by_id, sorted({*holders, *[each.table_id for each in tables]})))

@@ -25,6 +25,7 @@ from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.not_nulls import stores_names
 from dsdb.sql.catalog.object_ids import domain_check_oids, not_null_oid
+from dsdb.sql.catalog.object_index import tables_with_type
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
@@ -226,8 +227,8 @@ def _stored_columns(domain: DomainDescriptor, catalog: Catalog) -> list[tuple[Ta
         return any(is_domain(part) or contains(part) for part in parts)
 
     found = []
-    for table in catalog.relations(domain.database_id):
-        if isinstance(table, TableDescriptor) and (not table.is_view or table.is_materialized):
+    for table in tables_with_type(catalog, domain.database_id, lambda type_: is_domain(type_) or contains(type_)):
+        if not table.is_view or table.is_materialized:
             if (nested := next((column for column in table.columns if contains(column.type)), None)) is not None:
                 raise FeatureNotSupportedError(f'cannot alter type "{domain.name}" because column "{table.name}.{nested.name}" uses it')
             found.append((table, [at for at, column in enumerate(table.columns) if is_domain(column.type)]))

@@ -21,14 +21,16 @@ from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.enum_migration import check_indexes, replace_dependent, with_type_ids
 from dsdb.sql.bind.stored.reading import uses_type
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TypeComment, TypeGrants, TypeOwner
+from dsdb.sql.catalog.code.named_types import types_within
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor, TypeComment, TypeGrants, TypeOwner
+from dsdb.sql.catalog.object_index import tables_naming, tables_with_type
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import TYPE_GRANTS
 from dsdb.sql.ddl.core.checks import TYPE_FIELDS, check_may_drop_type, check_may_place_type, check_owns_type, first_grants
 from dsdb.sql.ddl.core.locks import commit_change
 from dsdb.sql.ddl.core.objects import CatalogObject, GraphOf, Place, place_of, renew_types
 from dsdb.sql.ddl.core.plan import DdlPlan, Edit
-from dsdb.sql.ddl.tables.objects import TablePart, tables_of
+from dsdb.sql.ddl.tables.objects import TablePart
 from dsdb.sql.ddl.types.objects import UserType, check_type_is_free
 from dsdb.sql.errors import DuplicateObjectError, WrongObjectTypeError
 from dsdb.sql.parse.object_names import ObjectName
@@ -37,6 +39,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.enum_labels import EnumLabels, numbered
+from dsdb.sql.types.sql_type import SqlType
 
 _replace = msgspec.structs.replace
 
@@ -60,6 +63,10 @@ class Enum(UserType):
         """Return CREATE TYPE."""
         return f"CREATE {self.sql_name()} AS ENUM ({', '.join(map(quoted_text, self.labels.labels))})"
 
+    def unlisted_tables(self) -> list[TableDescriptor]:
+        """Return the tables whose texts may have its name or id."""
+        return tables_naming(self.place.catalog, self.place.database.database_id, [self.name, str(self.object_id)])
+
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the parts of tables whose texts have its name, as released versions stored them."""
         for part in objects:
@@ -79,7 +86,7 @@ class Enum(UserType):
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it, after the texts that have its name have got its id."""
         binder = StatementBinder(editor.catalog, self.place.session, never_run)
-        for table in tables_of(self.place):
+        for table in self.unlisted_tables():
             replace_dependent(editor, table, with_type_ids(table, [self.name], binder))
         super().relocate(editor, name, schema_id)
 
@@ -197,8 +204,19 @@ def _edit_of(statement: AlterTypeStatement, binder: StatementBinder, graph_of: G
 def _replace_labels(found: Enum, new: EnumLabels, editor: CatalogEditor, binder: StatementBinder) -> None:
     """Replace the labels of a type, in all columns too.  Raises ObjectInUseError."""
     renamed = [label for number, label in found.labels.values if (number, label) not in new.values]
-    for table in tables_of(found.place) if renamed else ():
+    for table in _possible_users(found, renamed) if renamed else ():
         check_indexes(table, found.labels, binder)
         replace_dependent(editor, table, with_type_ids(table, renamed, binder))
     found.change(editor, values=new.values, adding=new.adding)
     renew_types(editor, found.place.database.database_id)
+
+
+def _possible_users(found: Enum, labels: list[str]) -> Iterable[TableDescriptor]:
+    """Return the tables that have a type, or whose texts may have it or some of its labels."""
+    catalog, database_id = found.place.catalog, found.place.database.database_id
+
+    def contains(type_: SqlType) -> bool:
+        return any(each.labels is not None and each.labels.type_id == found.object_id for each in types_within(type_))
+
+    tables = [*tables_with_type(catalog, database_id, contains), *found.unlisted_tables(), *tables_naming(catalog, database_id, labels)]
+    return {table.table_id: table for table in tables}.values()
