@@ -56,7 +56,7 @@ def schema(tables: int) -> Iterator[str]:
     for at in numbers:
         # Half of all foreign keys refer to three tables.
         for column, parent in (("owner_id", at % 3), ("parent_id", at // 2)):
-            yield f"ALTER TABLE ONLY t{at} ADD CONSTRAINT fk_{at}_{column} FOREIGN KEY ({column}) REFERENCES t{parent}(id) ON DELETE CASCADE"
+            yield f"ALTER TABLE ONLY t{at} ADD CONSTRAINT t{at}_{column} FOREIGN KEY ({column}) REFERENCES t{parent}(id) ON DELETE CASCADE"
 
 
 def _partitioned(name: str) -> Iterator[str]:
