@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from dsdb.sql.catalog.catalog import Catalog, pause_after
+from dsdb.sql.catalog.catalog import Catalog, key_of, pause_after
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -52,22 +52,23 @@ class Finder(NamedTuple):
 
 
 class ObjectIndex:
-    """An index for one way to derive keys."""
+    """An index for one way to derive keys.  candidates: picks the descriptors that can have a key."""
 
-    def __init__(self) -> None:
+    def __init__(self, candidates: Callable[[Iterable[InSchema]], list[InSchema]] = list) -> None:
+        self._candidates = candidates
         self._states: dict[int, _State] = {}
         """By database id, the latest one last."""
 
     def finder(self, catalog: Catalog, database_id: int, keys_of: KeysOf) -> Finder:
         """Bring the index to a version of the catalogue."""
         known = self._states.get(database_id, _State())
-        return self._updated(known, catalog, database_id, dict(_derived(known, catalog, database_id, keys_of)))
+        return self._updated(known, catalog, database_id, dict(self._derived(known, catalog, database_id, keys_of)))
 
     async def finder_in_slices(self, catalog: Catalog, database_id: int, keys_of: KeysOf) -> Finder:
         """Do as `finder`, and let other tasks run while it derives keys."""
         known, derived = self._states.get(database_id, _State()), dict[int, frozenset[Hashable]]()
         count = 0
-        for number, keys in _derived(known, catalog, database_id, keys_of):
+        for number, keys in self._derived(known, catalog, database_id, keys_of):
             derived[number] = keys
             if keys:
                 await pause_after(count := count + 1)
@@ -87,10 +88,14 @@ class ObjectIndex:
         self._states = dict([*others[1 - DATABASES_MAX :], (database_id, state)])
         return Finder(catalog, state.by_key)
 
+    def _derived(self, known: _State, catalog: Catalog, database_id: int, keys_of: KeysOf) -> Iterator[tuple[int, frozenset[Hashable]]]:
+        """Yield the ids of outdated descriptors without keys, and then those of new ones with theirs."""
 
-def _derived(known: _State, catalog: Catalog, database_id: int, keys_of: KeysOf) -> Iterator[tuple[int, frozenset[Hashable]]]:
-    for number, new in catalog.objects.changes_from(known.objects).items():
-        yield number, frozenset(keys_of(new)) if new is not None and new.database_id == database_id else _NONE
+        def only_in(one: SharedMap[int, Any], other: SharedMap[int, Any]) -> list[InSchema]:
+            return self._candidates([each for each in one.values_not_in(other) if each.database_id == database_id])
+
+        yield from ((key_of(old)[1], _NONE) for old in only_in(known.objects, catalog.objects))
+        yield from ((key_of(new)[1], frozenset(keys_of(new))) for new in only_in(catalog.objects, known.objects))
 
 
 _BY_TYPE, _BY_WORD = ObjectIndex(), ObjectIndex()

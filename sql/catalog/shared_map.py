@@ -41,10 +41,7 @@ class SharedMap(Generic[K, V]):
         else:
             self._buckets[at][key] = value
 
-    def changes_from(self, other: "SharedMap[K, V]") -> dict[K, V | None]:
-        """Return the entries whose values are other objects in another map, and None for the keys that only that one has."""
-        found: dict[K, V | None] = {}
-        for new, old in compress(zip(self._buckets, other._buckets), map(is_not, self._buckets, other._buckets)):
-            found.update(dict.fromkeys(old.keys() - new.keys()))
-            found.update(compress(new.items(), map(is_not, new.values(), map(old.get, new))))
-        return found
+    def values_not_in(self, other: "SharedMap[K, V]") -> list[V]:
+        """Return the values for whose keys another map has other objects, or none.  It skips the buckets that both share."""
+        pairs = compress(zip(self._buckets, other._buckets), map(is_not, self._buckets, other._buckets))
+        return [value for own, others in pairs for value in compress(own.values(), map(is_not, own.values(), map(others.get, own)))]

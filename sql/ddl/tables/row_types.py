@@ -49,7 +49,13 @@ _ROW_ARRAY = r'(?:array_agg\(|ARRAY\[|ARRAY\( ?SELECT )(?:\w+|"[^"]+")(?:\.\*)?[
 """An array of whole rows, which names no type."""
 _INDIRECT_USERS = ObjectIndex()
 """Under "field": the objects whose texts may take a field from a row; under "any": the tables whose texts may meet any type."""
-_ROW_EXPANDERS = ObjectIndex()
+_ROW_EXPANDERS = ObjectIndex(
+    lambda objects: [
+        each
+        for each in objects
+        if isinstance(each, Member) or (isinstance(each, TableDescriptor) and (each.query or each.policies or each.rules))
+    ]
+)
 """The objects whose texts `may_expand_rows`, by the ids that may give them a row type; under "result", the routines that may be called."""
 
 
@@ -84,7 +90,7 @@ def _expanded_ids(desc: InSchema) -> Iterator[int | str]:
     if isinstance(desc, RoutineDescriptor):
         yield from ["result"] if any(map(id_of_type, types_within(desc.result))) else ()
         yield from ids_in(desc.body) if desc.is_standard_body and may_expand_rows(desc.body) else ()
-    elif isinstance(desc, TableDescriptor) and (desc.query or desc.policies or desc.rules):
+    elif isinstance(desc, TableDescriptor):
         for text in filter(may_expand_rows, [stored.text for stored in texts_of(desc)]):
             yield from ids_in(text)
             yield from [each.table_id for each in desc.references if "unnest(" in text and re.search(_ROW_ARRAY, text)]

@@ -19,4 +19,4 @@ def test_a_tree_of_copies_agrees_with_dictionaries() -> None:
     for shared, model in versions:
         other, known = chance.choice(versions)
         assert {key: shared.get(key, None) for key in shared} == model
-        assert shared.changes_from(other) == {key: model.get(key) for key in model | known if model.get(key) is not known.get(key)}
+        assert set(shared.values_not_in(other)) == {*model.values()} - {*known.values()}
