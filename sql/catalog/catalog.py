@@ -12,7 +12,7 @@ import itertools
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
@@ -92,6 +92,7 @@ class VersionChange(msgspec.Struct, frozen=True, array_like=True):
     changed: tuple[tuple[str, int], ...]
 
 
+_InSchemaT = TypeVar("_InSchemaT", bound=TableDescriptor | SequenceDescriptor | Member)
 _draft_versions = itertools.count(-1, -1)
 _NOTHING: Mapping[str, Any] = {}
 _Mention: TypeAlias = tuple[str, int, str]
@@ -339,7 +340,11 @@ class Catalog:
 
     def members_of_kind(self, database_id: int, kind: str) -> Sequence[Member]:
         """List the members that have a KIND, in the order of `tables`."""
-        found, schemas = self._members(self._mentioned.get((_MEMBER, database_id, kind), ())), self._by_id["schema"]
+        return self.in_order(self._members(self._mentioned.get((_MEMBER, database_id, kind), ())))
+
+    def in_order(self, found: Iterable[_InSchemaT]) -> Sequence[_InSchemaT]:
+        """Sort some objects of a database as `tables` does."""
+        schemas = self._by_id["schema"]
         return tuple(sorted(found, key=lambda each: (schemas[each.schema_id].name if each.schema_id in schemas else "", each.name)))
 
     def members_using(self, table_id: int) -> Sequence[Member]:

@@ -47,8 +47,8 @@ class Finder(NamedTuple):
         return [self.catalog.member(number) or self.catalog.objects.get(number, None) for number in ids]
 
     def tables(self, *keys: Hashable) -> list[TableDescriptor]:
-        """List the tables and views among them."""
-        return [each for each in self.objects(*keys) if isinstance(each, TableDescriptor)]
+        """List the tables and views among them, by schema and name."""
+        return [each for each in self.catalog.in_order(self.objects(*keys)) if isinstance(each, TableDescriptor)]
 
 
 class ObjectIndex:
@@ -121,7 +121,7 @@ def objects_naming(catalog: Catalog, database_id: int, names: Collection[str]) -
     # Other characters have several spellings.
     is_plain = all(re.fullmatch(r"\w[-\w .]*", name, re.ASCII) for name in names)
     found = finder.objects(*([max(_words(name), key=len) for name in names] if is_plain else finder.by_key))
-    return [each for each in found if isinstance(each, TableDescriptor | Member)]
+    return [each for each in catalog.in_order(found) if isinstance(each, TableDescriptor | Member)]
 
 
 def tables_naming(catalog: Catalog, database_id: int, names: Collection[str]) -> list[TableDescriptor]:

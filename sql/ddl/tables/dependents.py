@@ -106,7 +106,7 @@ async def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, 
     own, graph = {each.sequence_id: each.name for each in sequences}, alteration.graph()
     await graph.prepare()
     ids = {user.stored_in[1] for each in sequences for user, _ in graph.dependents(SequenceObject(graph.place, each))}
-    relations = list(filter(None, map(catalog.table_by_id, sorted({table.table_id, *ids}))))
+    relations = catalog.in_order(filter(None, map(catalog.table_by_id, {table.table_id, *ids})))
     for known in [each for each in relations if not each.is_view]:
         for user in alteration.other(known.table_id).columns:
             used = sorted(own.keys() & (ids_in(user.default or "") if user.identity is None else {user.identity.sequence_id}))

@@ -187,7 +187,7 @@ def follow_row_change(
             StatementBinder(editor.catalog, session, never_run).as_root(),
         )
     binder = StatementBinder(editor.catalog.changed(editor.changes), session, never_run).as_root()
-    for table in filter(None, map(binder.catalog.table_by_id, binder.catalog.tables_with_row_type(type_id))):
+    for table in binder.catalog.in_order(filter(None, map(binder.catalog.table_by_id, binder.catalog.tables_with_row_type(type_id)))):
         users = [column for column in table.columns if contains_type(column.type, type_id)]
         is_bound = any(contains_type(each, type_id) for each in table.partition_types())
         if users and (not keeps_values or (dropped and is_bound)) and not table.is_view:
@@ -238,4 +238,4 @@ def _possible_users(type_id: int, binder: StatementBinder) -> Iterator[TableDesc
     holders = [type_id, *catalog.tables_with_row_type(type_id)]
     tables = _INDIRECT_USERS.finder(catalog, binder.database.database_id, _indirect_uses).tables("any")
     tables += [each for number in holders for each in catalog.tables_using(number) if each.references]
-    yield from filter(None, map(catalog.table_by_id, sorted({*holders, *[each.table_id for each in tables]})))
+    yield from catalog.in_order(filter(None, map(catalog.table_by_id, {*holders, *[each.table_id for each in tables]})))
