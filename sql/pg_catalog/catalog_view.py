@@ -119,6 +119,7 @@ class CatalogView:
         self.database_id = current_database(execution.catalog, execution.session).database_id
         self.postgres = execution.session.settings.postgres
         """The version that the session sees.  Each has its own cached rows."""
+        self.cache = execution.services.catalog_rows
         self._virtual = virtual_by_oid(self.postgres)
         self.lists_non_relations = not only
         """Whether it lists the objects that belong to no relation."""

@@ -17,12 +17,15 @@ Invariants:
 """
 
 import weakref
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Hashable, Iterable, Sequence
 from itertools import islice
 from typing import Any, TypeAlias, TypeVar
 
+from dsdb.sql.bind.context.session import Session, names_of
+from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Relation, relation_oid
 from dsdb.sql.session.context.execution import Execution
@@ -175,10 +178,7 @@ class CachedTable:
         return part
 
     def _context(self) -> object:
-        """Return all of the session that rows may depend on, unless they are volatile."""
-        session = self._execution.session
-        formats = map(session.settings.get, FORMAT_SETTINGS)
-        return session.user, session.current_user, session.search_path, self._catalog.temporary_schema_id, *formats
+        return _context_of(self._execution.session, self._catalog)
 
     def _cached(self, oid: int | None, context: object, relation: Relation | None) -> _Part | None:
         """Return a part that serves the statement.  oid: None for all parts together; context: None for one that any session can use."""
@@ -190,3 +190,29 @@ class CachedTable:
         with self._cache.changing:
             self._cache.note_database(self._view.database_id, self._catalog)
             self._cache.keep((self._table.table_id, self._view.database_id, oid, (self._versions, context)), part, size)
+
+
+def _context_of(session: Session, catalog: Catalog) -> object:
+    """Return all of a session that rows may depend on, unless they are volatile."""
+    formats = map(session.settings.__getitem__, FORMAT_SETTINGS)
+    return session.user, session.current_user, session.search_path, catalog.temporary_schema_id, *formats
+
+
+def cached_display(view: CatalogView, *, is_pretty: bool = False) -> Display:
+    """Return the view's printer, which keeps each expression as a part.  Tables share defaults, and tools ask for a CHECK twice."""
+    display = view.display(is_pretty=is_pretty)
+
+    def shown(expression: Hashable, show: Callable[[Names], str]) -> str:
+        assert display.session is not None, "a view has one"
+        key = (None, view.database_id, expression, (view.postgres.number, _context_of(display.session, view.catalog)))
+        part: _Part | None = view.cache.get(key)
+        # The check repeats the lookups, so a part that is being made with this view notes them too.
+        if part is None or not part.serves(view.catalog, None):
+            lookups: _Lookups = {}
+            text = show(names_of(_Recorder(view.catalog, lookups), display.session))
+            part = _Part([(text,)], view.catalog, None, lookups)
+            with view.cache.changing:
+                view.cache.keep(key, part, 2 * (PART_BYTES + len(text)))
+        return str(part.rows[0][0])
+
+    return display._replace(cache=shown)

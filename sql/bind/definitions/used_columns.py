@@ -70,6 +70,7 @@ def with_renamed_columns(text: str, renamed: Mapping[str, str]) -> str:
     return exact_text(tree) if found else text
 
 
-def columns_in_order(text: str) -> list[str]:
+@lru_cache(maxsize=1_024)
+def columns_in_order(text: str) -> tuple[str, ...]:
     """Return the names of the columns in an expression, in the order in which it first names them."""
-    return list(dict.fromkeys(column.name for column in parse_expression(text).find_all(exp.Column, bfs=False)))
+    return tuple(dict.fromkeys(column.name for column in parse_expression(text).find_all(exp.Column, bfs=False)))

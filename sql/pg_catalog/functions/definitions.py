@@ -23,6 +23,7 @@ from dsdb.sql.pg_catalog.postgres.relation_view_rows import index_definition
 from dsdb.sql.pg_catalog.postgres.trigger_rows import constraint_definition
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_check_definition
 from dsdb.sql.pg_catalog.reg_types import relation_id, write_object
+from dsdb.sql.pg_catalog.row_cache import cached_display
 from dsdb.sql.text.names import quoted_name
 
 
@@ -93,7 +94,7 @@ def _row_constraint(view: CatalogView, table: TableDescriptor, found: CheckDescr
     """Return the definition of a CHECK constraint or a foreign key."""
     ending = "" if found.is_valid or not found.is_enforced else " NOT VALID"
     if isinstance(found, CheckDescriptor):
-        return check_text(table, found, view.display(is_pretty=is_pretty)) + ending
+        return check_text(table, found, cached_display(view, is_pretty=is_pretty)) + ending
     parent = table if found.parent_id == table.table_id else view.catalog.table_by_id(found.parent_id)
     assert parent is not None, "a parent table cannot be dropped alone"
     return foreign_key_text(table, found, parent, short_name(view, parent)) + ending

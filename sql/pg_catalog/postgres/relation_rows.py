@@ -40,6 +40,7 @@ from dsdb.sql.pg_catalog.postgres.not_null_rows import listed_not_nulls
 from dsdb.sql.pg_catalog.postgres.operator_rows import exclusion_oids
 from dsdb.sql.pg_catalog.postgres.partition_rows import inheritance_of, parent_of, parent_oid, partition_class, partition_oids
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_constraint_rows
+from dsdb.sql.pg_catalog.row_cache import cached_display
 from dsdb.sql.types.collation import built_in_collation
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
@@ -208,7 +209,7 @@ def _type_columns(type_: SqlType) -> Fields:
 
 def default_rows(view: CatalogView) -> Rows:
     """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
-    display = view.display()
+    display = cached_display(view)
     for table in view.tables():
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             text = display.default(column, table) if column.identity is None or column.identity.is_default else None
@@ -314,7 +315,8 @@ def _check(view: CatalogView, table: TableDescriptor, found: CheckDescriptor) ->
     numbers = {table.column_by_id(column_id).name: number for column_id, number in attribute_numbers(table).items()}
     key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
     own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": found.is_no_inherit}
-    return own | {"conbin": view.display().expression(found.expression, table), "conkey": key or None, "conenforced": found.is_enforced}
+    shown = cached_display(view).expression(found.expression, table)
+    return own | {"conbin": shown, "conkey": key or None, "conenforced": found.is_enforced}
 
 
 def parent_index(view: CatalogView, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:

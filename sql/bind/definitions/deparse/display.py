@@ -7,7 +7,7 @@ Invariants:
 
 import contextlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
 from sqlglot import exp
@@ -49,6 +49,7 @@ from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import VALUE
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
+from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.rules import RuleDescriptor
@@ -92,9 +93,16 @@ class Display(NamedTuple):
     style: Style = Style.PLAIN
     zone: str = "UTC"
     session: Session | None = None
+    cache: Callable[[Hashable, Callable[[Names], str]], str] | None = None
+    """Returns the kept text of a key, or else the result of the function."""
 
     def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR, assigned: SqlType | None = None) -> str:
         """Show an expression of a table, in parentheses unless it binds as tightly as `level`.  assigned: the type that gets its value."""
+        # A text with the table's name may use the whole row.  Released texts find enums among the types of all columns.
+        if self.cache is not None and table.name.partition('"')[0].lower() not in (lower := text.lower()):
+            used = [each for each in table.columns if each.name.partition('"')[0].lower() in lower or id_of_type(each.type)]
+            key = (text, self.style, level, assigned, table.schema_id, *[(each.name, each.type, each.generated) for each in used])
+            return self.cache(key, lambda names: self._replace(names=names, cache=None).expression(text, table, level, assigned))
         tree = self._named(stored_tree(text, Use.DEFAULT, table, self.names), _in_row_of(table), assigned)
         return expression_text(tree, self.style, level)
 
