@@ -610,7 +610,7 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
 def _changed_mentions(old: AnyDescriptor | None, new: AnyDescriptor | None) -> set[_Mention]:
     """Return the mentions that only one of two versions has.  Hundreds of tables may refer to both."""
     if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor) and old.referenced_by:
-        changed = tuple({*old.referenced_by} ^ {*new.referenced_by})
+        changed = tuple(sorted({*old.referenced_by} ^ {*new.referenced_by}))
         old, new = msgspec.structs.replace(old, referenced_by=()), msgspec.structs.replace(new, referenced_by=changed)
     return _mentions(old) ^ _mentions(new)
 
