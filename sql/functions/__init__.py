@@ -17,6 +17,7 @@ _MODULES = """
     sessions.catalog_functions sessions.effects sessions.log_positions sessions.routines sessions.object_functions row_ids draws
     numbers.special uuid_versions extensions.fuzzy_strings formats rows.documents input_checks
     xml.constructors xml.paths numbers.money geometry sessions.imported_statistics duckdb_builtins
+    extensions.intarray
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""
 for _module in _MODULES.split():

@@ -29,7 +29,7 @@ ARGUMENT_CHARS_MAX = 200
 """A record keeps only the hash of a longer argument."""
 _VOLATILE = frozenset(
     {"random", "gen_random_uuid", "gen_random_bytes", "clock_timestamp", "uuid_generate_v1", "uuid_generate_v1mc", "uuid_generate_v4"}
-    | {"uuidv7"}
+    | {"uuidv7", "gen_salt"}
 )
 
 

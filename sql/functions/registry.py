@@ -126,6 +126,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Whether short arguments can take long, so that the row executor calls it in a thread."""
     short_rule: ShortRule | None = None
     """Prints the call for the short values among these, so that only the others reach `plain_function` (`short_decimals`)."""
+    own_extension: str | None = None
+    """Its extension, if the types of its arguments do not tell."""
     since: int = 1
     """The first version of the cluster (`formats.CLUSTER`) whose nodes can bind such a call.  `define` raises it to that of its types."""
 
@@ -136,8 +138,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     @property
     def extension(self) -> str | None:
-        """The extension that has the type of an argument."""
-        return next(filter(None, [_EXTENSIONS.get(code.removesuffix("[]")) for code in self.arguments]), None)
+        """The extension that has it, or the type of an argument."""
+        return next(filter(None, [_EXTENSIONS.get(code.removesuffix("[]")) for code in self.arguments]), self.own_extension)
 
     @property
     def may_add_null(self) -> bool:

@@ -19,6 +19,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     numeric,
     pg_lsn,
     pseudo,
+    query_int,
     ranges,
     records,
     strings,

@@ -9,9 +9,10 @@ from dsdb.sql.types.type_entry import TypeEntry
 _WITH_UNDERSCORE = (
     "date", "time", "timetz", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr",
     "hstore", "ltree", "lquery", "txid_snapshot", "xml", "money", "jsonpath", "pg_lsn", "pg_snapshot", "ltxtquery", "vector", "halfvec",
+    "query_int",
 )  # fmt: skip
 """Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
-_SHORT_NAMES = {"money": "cash", "polygon": "poly", "ltxtquery": "ltxtq"}
+_SHORT_NAMES = {"money": "cash", "polygon": "poly", "ltxtquery": "ltxtq", "query_int": "bqarr"}
 """Types whose functions are named after another word."""
 WITH_MODIFIER = re.compile(
     r"any\w*range|array|bit|bpchar|domain|halfvec|interval|(multi)?range|numeric|record|time\w*|var\w+|vector", re.ASCII

@@ -116,6 +116,7 @@ class TypeName(enum.IntEnum):
     POLYGON = 98
     CIRCLE = 99
     XID = 100
+    QUERY_INT = 101
 
     @property
     def since(self) -> int:

@@ -88,6 +88,9 @@ def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path:
         for verb in ("SET CLUSTER SETTING", "ALTER DATABASE defaultdb SET", "ALTER ROLE root IN DATABASE defaultdb SET"):
             with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
                 run(new, f"{verb} postgres_version = 18")
+        for text in ("CREATE INDEX ON rest USING gist ((ARRAY[id]))", "CREATE VIEW v AS SELECT ARRAY[1] + 2 AS items"):
+            with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
+                run(new, text)
         old.terminate()
 
         old.launcher = LAUNCHER

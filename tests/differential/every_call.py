@@ -172,7 +172,11 @@ def _calls_of(overload: Overload) -> Iterator[Case]:
         return  # scripts compare functions of arrays, enums, paths and the catalogue with PostgreSQL
     if overload.name.startswith(("pg_lsn", "pg_wal_lsn")):
         return  # they have text where PostgreSQL has pg_lsn
-    if EXTENSION_OF_FUNCTION.get(overload.name) in ("fuzzystrmatch", "hstore", "ltree"):
+    if (
+        EXTENSION_OF_FUNCTION.get(overload.name) in ("fuzzystrmatch", "hstore", "ltree")
+        or overload.own_extension
+        or overload.name == "crypt"
+    ):
         return  # `test_fuzzy_strings` and `test_hstore_and_ltree` have values for them
     if codes and {"any", "each"} & set(codes):
         for code in COLUMN_TYPES:

@@ -1,4 +1,4 @@
-"""hstore and ltree give PostgreSQL's answers for generated values: by rows, in DuckDB, and through their indexes."""
+"""hstore, ltree, intarray and crypt() give PostgreSQL's answers for generated values: by rows, in DuckDB, and through their indexes."""
 
 import contextlib
 import random
@@ -24,6 +24,7 @@ PIECES = {
     "ltree": ("a", "a", "B_", "1", ".", ".", " ", "é", "*"),
     "lquery": ("a", "a", "b", ".", ".", "*", "@", "%", "|", "!", "{", "}", ",", "2", "{1,}", "{,}", "{3,2}"),
     "ltxtquery": ("a", "a", "b*", "@", "%", " ", "&", "|", " & a", " | b", "!", "(", ")"),
+    "query_int": ("1", "1", "20", " -3", " ", "&", "|", " & 1", " | 010", "!", "(", ")", "a", " 2147483648"),
 }
 """PostgreSQL 15 has no hyphens in labels."""
 
@@ -52,7 +53,9 @@ class Values:
         if code == "lquery":
             return ".".join(self.some(self.level, 1, 3))
         if code == "ltxtquery":
-            return self.terms(3)
+            return self.terms(3, self.word)
+        if code == "query_int":
+            return self.terms(2, lambda: self.of("int4"))
         return self.one(*WORDS) if code == "text" else str(self.random.randint(-6, 5))
 
     def word(self) -> str:
@@ -62,10 +65,10 @@ class Values:
         words = self.one("", "", "!") + "|".join(self.some(self.word, 1, 2))
         return self.one("*", "a", words, words) + self.one("", "", "", "", "{2}", "{,1}", "{1,}", "{,}", "{1,2}", "{0}")
 
-    def terms(self, depth: int) -> str:
+    def terms(self, depth: int, word: Callable[[], str]) -> str:
         if not depth or self.random.random() < 0.3:
-            return self.one("", "", "!") + self.word()
-        return self.one("{}", "({})", "!({})").format(self.terms(depth - 1) + self.one("&", " | ") + self.terms(depth - 1))
+            return self.one("", "", "!") + word()
+        return self.one("{}", "({})", "!({})").format(self.terms(depth - 1, word) + self.one("&", " | ") + self.terms(depth - 1, word))
 
 
 def in_quotes(text: str) -> str:
@@ -88,7 +91,13 @@ def answer(peer: Peer, sql: str) -> object:
 def peers() -> Iterator[tuple[Dsdb, Postgres]]:
     try:
         with run_postgres() as target, contextlib.closing(Dsdb()) as ours, contextlib.closing(Postgres(target)) as theirs:
-            change((ours, theirs), "CREATE EXTENSION hstore", "CREATE EXTENSION ltree")
+            change(
+                (ours, theirs),
+                "CREATE EXTENSION hstore",
+                "CREATE EXTENSION ltree",
+                "CREATE EXTENSION intarray",
+                "CREATE EXTENSION pgcrypto",
+            )
             yield ours, theirs
     except NoPostgresError as error:
         pytest.skip(str(error))
@@ -127,7 +136,9 @@ def test_texts_are_read_and_printed_alike(peers: tuple[Dsdb, Postgres], code: st
 
 
 def test_every_overload_agrees(peers: tuple[Dsdb, Postgres]) -> None:
-    overloads = [each for each in OVERLOADS.values() if {each.extension, each.result} & {"hstore", "ltree"} and not each.name.isupper()]
+    overloads = [
+        each for each in OVERLOADS.values() if {each.extension, each.result} & {"hstore", "ltree", "intarray"} and not each.name.isupper()
+    ]
     columns = {f"{code.replace('[]', 's')}_{at}": code for each in overloads for at, code in enumerate(each.arguments)}
     fill(peers, "given", columns, Values(SEED))
     queries = []
@@ -166,3 +177,30 @@ def test_indexes_change_no_result(peers: tuple[Dsdb, Postgres], code: str, metho
     check(peers, [f"SELECT k FROM {table} WHERE {condition} ORDER BY k" for condition in conditions], ["rows"])
     selective = "v ? 'a'" if code == "hstore" else "v <@ 'a'"
     assert f"{table}_v_idx" in str(peers[0].run(f"EXPLAIN SELECT k FROM {table} WHERE {selective}").rows)
+
+
+@pytest.mark.parametrize("index", ["gin (v gin__int_ops)", "gist (v)", "gist (v gist__intbig_ops (siglen = 32))"])
+def test_indexes_of_integer_arrays_change_no_result(peers: tuple[Dsdb, Postgres], index: str) -> None:
+    values = Values(SEED)
+    change(peers, "DROP TABLE IF EXISTS sets")
+    fill(peers, "sets", {"v": "int4[]"}, values)
+    change(peers, "UPDATE sets SET v = array_remove(v, NULL)", f"CREATE INDEX ON sets USING {index}")
+    conditions = [form.format(values.of("query_int")) for form in ("v @@ '{}'", "'{}'::query_int ~~ v") * 8]
+    conditions += [f"v {name} '{{1,2}}'" for name in ("&&", "@>", "<@", "=")]
+    queries = [f"SELECT k FROM sets WHERE {condition} ORDER BY k" for condition in conditions]
+    check(peers, [*queries, "SELECT pg_get_indexdef('sets_v_idx'::regclass)"], ["rows"])
+    assert "sets_v_idx" in str(peers[0].run("EXPLAIN SELECT k FROM sets WHERE v @@ '1 & !2'").rows)
+
+
+def test_integer_arrays_keep_their_shapes_alike(peers: tuple[Dsdb, Postgres]) -> None:
+    calls = ("sort({}, 'DESC')", "uniq({})", "{} - 3", "{} + 1", "{} | '{{1}}'", "subarray({}, 2)", "#{}")
+    arrays = ("'[0:2]={3,3,1}'::int[]", "'{{3,3},{1,2}}'::int[]", "'{3,1}'::int2[]")
+    check(peers, [f"SELECT ({call.format(array)})::text" for call in calls for array in arrays])
+
+
+def test_password_hashes_agree(peers: tuple[Dsdb, Postgres]) -> None:
+    [drawn] = peers[0].run("SELECT gen_salt('bf', 4), gen_salt('MD5')").rows
+    salts = (*drawn, "$2a$04$" + "z" * 30, "$2a$03$" + "z" * 22, "$2a$04$short", "$1$", "$1$a$b", "$1$longer than 8", "", None)
+    queries = [f"SELECT crypt({quoted(password)}, {quoted(salt)})" for password in ("", "pass", "xé" * 40) for salt in salts]
+    queries += [f"SELECT left(gen_salt({given}), 7)" for given in ("'bf'", "'bf', 0", "'bf', 12", "'bf', 3", "'bf', 32", "'x'", "NULL")]
+    check(peers, [*queries, "SELECT count(DISTINCT gen_salt('bf')) FROM generate_series(1, 9)"])

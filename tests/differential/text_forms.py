@@ -35,7 +35,7 @@ class Known(NamedTuple):
 
 
 SCHEMA = """
-CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION ltree;
+CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION ltree; CREATE EXTENSION intarray;
 CREATE TYPE size AS ENUM ('small', 'large', 'a b');
 CREATE DOMAIN positive AS int CHECK (VALUE > 0);
 CREATE DOMAIN word AS varchar(5) CHECK (VALUE <> 'no');
@@ -67,6 +67,7 @@ SAMPLES = {
     "tid": ("(1,2)", "(10,1)"), "pg_lsn": ("1/2F", "10/0"),
     "tsvector": ("a:1 b:2A,3", "'a b' k"), "tsquery": ("a & !b:*", "a <2> 'k s'"),
     "hstore": ("a=>1, b => null", '"a b"=>"k"'), "ltree": ("a.b1", "k"), "lquery": ("a.*{1,2}.k|s", "!a@"), "ltxtquery": ("a & !k1", "s*"),
+    "query_int": ("1 & !21", "(3|4)"),
     "int4range": ("[1,5)", "empty", "(,3]"), "int8range": ("[1,5)", "(2,)"), "numrange": ("[1.5, 2]", "empty"),
     "daterange": ("[2024-01-01,2024-02-01]", "[2020-01-01,infinity)"), "tsrange": ('["2024-01-01 10:00",)', "empty"),
     "tstzrange": ("[2024-01-01 10:00+01,)", "empty"), "int4multirange": ("{[1,3), [5,7)}", "{empty}"),
@@ -76,7 +77,7 @@ SAMPLES = {
     "words": ("[a,k)", '["a b",s]', "(,null]"), "item": ("(10,small,a b)", "(9,large,)", "(-1,,null)"),
 }  # fmt: skip
 """Texts of each type.  Some break the constraint of their domain."""
-UNORDERED = frozenset({"not_large", "json", "lquery", "ltxtquery", "hstore", "tsquery", "tsvector", "regtype", "regclass"})
+UNORDERED = frozenset({"not_large", "json", "lquery", "ltxtquery", "query_int", "hstore", "tsquery", "tsvector", "regtype", "regclass"})
 UNORDERED |= {"pg_snapshot", "txid_snapshot", "xid"}
 """Types for which PostgreSQL has no `<`, or an arbitrary one."""
 NAMES = frozenset({"regtype", "regclass"})

@@ -40,6 +40,7 @@ _OF_CLASSES = {
     "multirange_ops": _OF_RANGES,
     **dict.fromkeys(("box_ops", "poly_ops", "circle_ops"), (OVERLAPS, SAME)),
     **dict.fromkeys(("point_ops", "quad_point_ops", "kd_point_ops"), (SAME,)),
+    **dict.fromkeys(("gist__int_ops", "gist__intbig_ops"), (EQUALS, OVERLAPS)),
     "inet_ops": (EQUALS, DIFFERS, OVERLAPS),
     **dict.fromkeys(("text_ops", "gist_ltree_ops", "gist_trgm_ops"), (EQUALS,)),
     **dict.fromkeys(("tsvector_ops", "tsquery_ops", "gist_hstore_ops", "gist__ltree_ops"), ()),

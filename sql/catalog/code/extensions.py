@@ -74,7 +74,7 @@ _ALL = (
         functions="pg_stat_statements_reset",
         is_trusted=False,
     ),
-    Extension(_OPTIONAL_FROM + 3, "pgcrypto", "1.3", "cryptographic functions", functions="digest hmac gen_random_bytes"),
+    Extension(_OPTIONAL_FROM + 3, "pgcrypto", "1.3", "cryptographic functions", functions="digest hmac gen_random_bytes crypt gen_salt"),
     Extension(_OPTIONAL_FROM + 4, "unaccent", "1.1", "text search dictionary that removes accents", functions="unaccent"),
     Extension(
         _OPTIONAL_FROM + 5,
@@ -160,6 +160,17 @@ _ALL = (
         "1.1",
         "determine similarities and distance between strings",
         functions="levenshtein levenshtein_less_equal soundex text_soundex difference metaphone dmetaphone dmetaphone_alt",
+    ),
+    Extension(
+        _OPTIONAL_FROM + 30,
+        "intarray",
+        "1.5",
+        "functions, operators, and index support for 1-D arrays of integers",
+        functions="""
+            icount idx sort sort_asc sort_desc uniq subarray intset intarray_push_elem intarray_push_array intarray_del_elem
+            intset_subtract intset_union_elem boolop rboolop""",
+        operator_classes="gin__int_ops gist__int_ops gist__intbig_ops",
+        since=6,
     ),
     Extension(
         _OPTIONAL_FROM + 20,

@@ -187,6 +187,9 @@ _CLASSES = """
     13140 btree ltree_ops 13140 t
     13141 gist gist_ltree_ops 13140 t
     13142 gist gist__ltree_ops 13141 t
+    13170 gist gist__int_ops 1007 t
+    13171 gist gist__intbig_ops 1007 f
+    13172 gin gin__int_ops 1007 f
     13330 bloom int4_ops 23 t
     13331 bloom text_ops 25 t
     13310 hnsw vector_l2_ops 13100 f

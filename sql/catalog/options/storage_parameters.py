@@ -94,8 +94,9 @@ OF_CLASSES: Mapping[str, Known] = {
     },
     **{
         name: {"siglen": _Values("integer", 1, 2_024)}
-        for name in ("gist_trgm_ops", "tsvector_ops", "gist_hstore_ops", "gist_ltree_ops", "gist__ltree_ops")
+        for name in ("gist_trgm_ops", "tsvector_ops", "gist_hstore_ops", "gist_ltree_ops", "gist__ltree_ops", "gist__intbig_ops")
     },
+    "gist__int_ops": {"numranges": _Values("integer", 1, 252)},
 }
 """By the end of the name of an operator class."""
 _NUMBER = re.compile(r"\s*[+-]?(\d+(?:\.\d*)?|\.\d+)([eE][+-]?\d+)?\s*", re.ASCII)

@@ -22,10 +22,11 @@ import msgspec
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.cluster_settings import settings_since
-from dsdb.sql.catalog.code.extensions import EXTENSIONS, ExtensionDescriptor
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSIONS, ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.options.operator_classes import class_names
 from dsdb.sql.catalog.predefined_roles import NEWER_ROLES
 from dsdb.sql.catalog.roles import NEWER_RIGHTS_SINCE, Grant, Membership, Right, RoleDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -107,6 +108,9 @@ def _since(value: msgspec.Struct) -> int:
             return 6
         case IndexDescriptor():
             return max(ACCESS_METHODS[value.method].since if value.method else 1, value.filled_in_format)
+        case TableDescriptor():
+            classes = [name for index in value.indexes if index.method for name in class_names(value, index)]
+            return max([EXTENSIONS[EXTENSION_OF_CLASS[name]].since for name in classes if name in EXTENSION_OF_CLASS], default=1)
         case DatabaseDescriptor() | RoutineDescriptor():
             return settings_since(dict(value.settings))
         case RoleDescriptor():

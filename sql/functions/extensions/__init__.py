@@ -1,1 +1,1 @@
-"""The functions of the small extensions: citext, hstore, ltree, pgcrypto, unaccent and uuid-ossp."""
+"""The functions of the small extensions: citext, hstore, intarray, ltree, pgcrypto, unaccent and uuid-ossp."""

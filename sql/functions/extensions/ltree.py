@@ -7,7 +7,7 @@ from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.builtin.ltree import LEVELS_MAX, Word, checked_path, labels_of, levels_of, terms_of
+from dsdb.sql.types.builtin.ltree import LEVELS_MAX, checked_path, is_satisfied, labels_of, levels_of, terms_of
 from dsdb.storage.arrays import Array, lengths_of
 
 Test = Callable[[str, Any], bool]
@@ -35,15 +35,8 @@ def _matches(path: str, query: str) -> bool:
 
 
 def _has_words(path: str, query: str) -> bool:
-    labels, stack = labels_of(path), list[bool]()
-    for term in terms_of(query):
-        if isinstance(term, Word):
-            stack.append(any(map(term.matches, labels)))
-        elif term == "!":
-            stack[-1] = not stack[-1]
-        else:
-            stack[-2:] = [(all if term == "&" else any)(stack[-2:])]
-    return stack[0]
+    labels = labels_of(path)
+    return is_satisfied(terms_of(query), lambda word: any(map(word.matches, labels)))
 
 
 def _items(array: Array) -> list[str]:

@@ -11,14 +11,12 @@ from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import Any
 
-from dsdb.sql.table.inverted.operator_class import EVERYTHING, INVERTED_CLASSES, InvertedClass, Need, Search, all_of, any_of
+from dsdb.sql.table.inverted.operator_class import EVERYTHING, INVERTED_CLASSES, InvertedClass, Need, Search, all_of, any_of, need_of_terms
 from dsdb.sql.types.builtin.ltree import Level, Word, labels_of, levels_of, terms_of
 from dsdb.sql.types.sql_type import SqlType
 
 _DEPTH_MAX = 32
 """A path or a start counts with only so many labels, because the bytes of all starts grow with the square of their number."""
-_TERMS_MAX = 100
-"""Longer queries scan the table, because their needs could nest too deeply."""
 
 
 def _entry(mark: str, labels: Sequence[str]) -> bytes:
@@ -58,17 +56,7 @@ def _pattern(query: str) -> Need:
 
 
 def _words(query: str) -> Need:
-    if len(terms_of(query)) > _TERMS_MAX:
-        return EVERYTHING
-    stack: list[Need] = []
-    for term in terms_of(query):
-        if isinstance(term, Word):
-            stack.append(_word(term))
-        elif term == "!":
-            stack[-1] = EVERYTHING
-        else:
-            stack[-2:] = [(all_of if term == "&" else any_of)(stack[-2:])]
-    return stack[0]
+    return need_of_terms(terms_of(query), _word)
 
 
 def _path_class(type_: SqlType) -> InvertedClass:

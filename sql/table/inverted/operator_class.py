@@ -8,10 +8,13 @@ Invariants:
 - Entries are stored, so a class never changes those of a value.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.types.sql_type import SqlType
+
+_TERMS_MAX = 100
+"""Longer queries scan the table, because their needs could nest too deeply."""
 
 
 class Between(NamedTuple):
@@ -55,6 +58,21 @@ def all_of(parts: Iterable[Need]) -> Need:
 def any_of(parts: Iterable[Need]) -> Need:
     """Return the need for one of some parts."""
     return at_least(1, dict.fromkeys(parts))
+
+
+def need_of_terms(terms: Sequence[object], of_operand: Callable[[Any], Need]) -> Need:
+    """Return the need of a condition whose operators `!`, `&` and `|` follow their operands."""
+    if len(terms) > _TERMS_MAX:
+        return EVERYTHING
+    stack: list[Need] = []
+    for term in terms:
+        if not isinstance(term, str):
+            stack.append(of_operand(term))
+        elif term == "!":
+            stack[-1] = EVERYTHING
+        else:
+            stack[-2:] = [(all_of if term == "&" else any_of)(stack[-2:])]
+    return stack[0]
 
 
 def starting_with(prefix: bytes) -> Need:

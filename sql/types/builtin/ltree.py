@@ -11,8 +11,8 @@ Not here: functions and operators (`dsdb.sql.functions.extensions.ltree`).
 
 import functools
 import re
-from collections.abc import Callable
-from typing import Any, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple, TypeVar
 
 from dsdb.sql.errors import NameTooLongError, ProgramLimitError, SqlSyntaxError
 from dsdb.sql.text.characters import WORD_BLANKS
@@ -30,6 +30,8 @@ _VERSION = b"\x01"
 """First byte of the binary forms, before the text."""
 _FLAGS = "%@*"
 _PRECEDENCE = {"(": 0, "|": 1, "&": 2, "!": 3}
+
+T = TypeVar("T")
 
 
 class Word(NamedTuple):
@@ -112,31 +114,50 @@ def _count(digits: str) -> int:
 @functools.lru_cache(_PATTERNS_CACHED_MAX)
 def terms_of(text: str) -> tuple[Word | str, ...]:
     """Parse an LTXTQUERY into its words and operators, each operator after its operands.  Raises as `checked_path` does."""
-    terms, waiting, wants_operand = list[Word | str](), ["("], True
+    return postfix_terms(text, lambda token: _word(token, "ltxtquery", text), lambda: _syntax_error("ltxtquery", text))
+
+
+def postfix_terms(text: str, operand: Callable[[str], T], error: Callable[[], SqlSyntaxError]) -> tuple[T | str, ...]:
+    """Parse a condition with `!`, `&`, `|` and parentheses.  operand: reads any other token, and returns no str."""
+    terms, waiting, wants_operand = list[T | str](), ["("], True
     for token in [*re.findall(f"[!&|()]|[^{WORD_BLANKS}!&|()]+", text), ")"]:
         if not waiting or wants_operand == (token in ("&", "|", ")")):
-            raise _syntax_error("ltxtquery", text)
+            raise error()
         if token in ("!", "("):
             waiting.append(token)
         elif wants_operand:
-            terms.append(_word(token, "ltxtquery", text))
+            terms.append(operand(token))
         else:
             while _PRECEDENCE[waiting[-1]] >= _PRECEDENCE.get(token, 1):
                 terms.append(waiting.pop())
             waiting = waiting[:-1] if token == ")" else [*waiting, token]
         wants_operand = token in _PRECEDENCE
         if len(terms) + len(waiting) > _TERMS_MAX:
-            raise ProgramLimitError(f"an ltxtquery can have at most {_TERMS_MAX} words and operators")
+            raise ProgramLimitError(f"a query can have at most {_TERMS_MAX} words and operators")
     if waiting:
-        raise _syntax_error("ltxtquery", text)
+        raise error()
     return tuple(terms)
 
 
-def _printed_terms(text: str) -> str:
+def is_satisfied(terms: Sequence[object], test: Callable[[Any], bool]) -> bool:
+    """Evaluate a result of `postfix_terms`.  test: evaluates an operand."""
+    stack: list[bool] = []
+    for term in terms:
+        if not isinstance(term, str):
+            stack.append(test(term))
+        elif term == "!":
+            stack[-1] = not stack[-1]
+        else:
+            stack[-2:] = [(all if term == "&" else any)(stack[-2:])]
+    return stack[0]
+
+
+def infix_text(terms: Sequence[object]) -> str:
+    """Print a result of `postfix_terms` as PostgreSQL does."""
     # Each operand's text, and its outermost operator.
     stack: list[tuple[str, str]] = []
-    for term in terms_of(text):
-        if isinstance(term, Word):
+    for term in terms:
+        if not isinstance(term, str):
             stack.append((str(term), ""))
         elif term == "!":
             operand, inner = stack.pop()
@@ -212,5 +233,5 @@ class _Path(_Labels):
 define_types(
     _Path(TypeName.LTREE, "ltree 13140 13141 -1 U f i x 0 13142 13143 13144 13145", checked_path),
     _Labels(TypeName.LQUERY, "lquery 13150 13151 -1 U f i x 0 13152 13153 13154 13155", lambda text: ".".join(map(str, levels_of(text)))),
-    _Labels(TypeName.LTXTQUERY, "ltxtquery 13160 13161 -1 U f i x 0 13162 13163 13164 13165", _printed_terms),
+    _Labels(TypeName.LTXTQUERY, "ltxtquery 13160 13161 -1 U f i x 0 13162 13163 13164 13165", lambda text: infix_text(terms_of(text))),
 )

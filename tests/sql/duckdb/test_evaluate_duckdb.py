@@ -222,13 +222,14 @@ EVALUABLE = sorted(
     and overload.duckdb is not None
     and overload.volatility is Volatility.IMMUTABLE
     and key != "substring(text,text)"  # SPECIAL has texts for the other forms
+    and overload.name != "crypt"  # random texts are no salts
     and not overload.name.isupper()  # internal functions have upper-case names
     and not overload.name.startswith("enum_")  # they need a type of the user
     and not overload.name.startswith(("range_", "multirange_", "elem_", "network_"))  # other names of operators
     # DuckDB calls the same Python function for most functions of JSON, hstore and ltree, and for all of shapes.
     and GEOMETRIC_TYPES.keys().isdisjoint(overload.arguments)
     and (key == "->>(jsonb,text)" or not {"json", "jsonb"} & set(overload.arguments))
-    and (overload.extension not in ("hstore", "ltree") or overload.key in _OF_PATHS)
+    and (overload.extension not in ("hstore", "ltree", "intarray") or overload.key in _OF_PATHS)
 )
 
 

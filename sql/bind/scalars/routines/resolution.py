@@ -153,10 +153,11 @@ def built_in_operands(symbol: str) -> tuple[tuple[tuple[SqlType, ...], bool], ..
         found += [(TEXT, SqlType(TypeName.ANYNONARRAY)), (SqlType(TypeName.ANYNONARRAY), TEXT)]
     overloads = [*BY_NAME.get(symbol.replace("!~", "~"), ()), *BY_NAME.get(_PREFIX_NAMES.get(symbol, ""), ())]
     found += [tuple(map(signature_type, each.arguments)) for each in overloads]
-    of_trigrams = (TEXT, TEXT) if symbol in ("%", "<->") else None
+    of_extensions = [tuple(map(signature_type, each.arguments)) for each in overloads if each.own_extension]
+    of_extensions += [(TEXT, TEXT)] if symbol in ("%", "<->") else []
     return tuple(
         [
-            (each, symbol in EXTENSION_OF_OPERATOR or each == of_trigrams or any(map(_is_of_extension, each)))
+            (each, symbol in EXTENSION_OF_OPERATOR or each in of_extensions or any(map(_is_of_extension, each)))
             for each in dict.fromkeys(found)
         ]
     )
