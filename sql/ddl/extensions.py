@@ -40,7 +40,8 @@ from dsdb.sql.table.inverted.classes import is_scalar_class
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
 
-_NAMES = re.compile(r"""'(?:[^']|'')*'|"(?:[^"]|"")*"|pg_proc\."\d+"\.\w+|::(?P<type>\w+)|(?P<function>\w+)\(""")
+_ALIAS = r"\bAS \w+\(|\w+\([\w, ]*\) AS (?:NOT )?(?:MATERIALIZED )?\("
+_NAMES = re.compile(rf"""{_ALIAS}|'(?:[^']|'')*'|"(?:[^"]|"")*"|pg_proc\."\d+"\.\w+|::(?P<type>\w+)|(?P<function>\w+)\(""")
 """A type or a built-in function in a stored text, or else something that could be taken for one."""
 _OF_TYPE = {each.entry.name: each.extension for each in DEFINITIONS.values() if each.extension}
 

@@ -198,6 +198,24 @@ def test_integer_arrays_keep_their_shapes_alike(peers: tuple[Dsdb, Postgres]) ->
     check(peers, [f"SELECT ({call.format(array)})::text" for call in calls for array in arrays])
 
 
+def test_overlapping_integer_arrays_exclude_each_other_alike(peers: tuple[Dsdb, Postgres]) -> None:
+    change(peers, "CREATE TABLE seats (v int4[], EXCLUDE USING gist (v WITH &&))")
+    chance = random.Random(SEED)
+    arrays = [chance.sample(range(-150, 150), size) for size in (20, 0, 1, 3, 3) * 8]
+    check(peers, [f"INSERT INTO seats VALUES (ARRAY{each}::int4[]) RETURNING 1" for each in arrays], ["rows"])
+
+
+def test_a_users_names_come_before_those_of_intarray() -> None:
+    with contextlib.closing(Dsdb()) as ours:
+        change(
+            [ours],
+            "CREATE FUNCTION idx(anyarray, anyelement) RETURNS int LANGUAGE sql AS 'SELECT 7'",
+            "CREATE OPERATOR - (LEFTARG = anyarray, RIGHTARG = anyelement, FUNCTION = idx)",
+            "CREATE VIEW v AS WITH uniq(a) AS (SELECT idx(ARRAY[1], 1) + (ARRAY[1] - 1)) SELECT a FROM uniq, generate_series(1, 1) sort(i)",
+        )
+        assert answer(ours, "SELECT a, extname::text FROM v, pg_extension") == answer(ours, "SELECT 14, 'plpgsql'")
+
+
 def test_password_hashes_agree(peers: tuple[Dsdb, Postgres]) -> None:
     [drawn] = peers[0].run("SELECT gen_salt('bf', 4), gen_salt('MD5')").rows
     salts = (*drawn, "$2a$04$" + "z" * 30, "$2a$03$" + "z" * 22, "$2a$04$short", "$1$", "$1$a$b", "$1$longer than 8", "", None)

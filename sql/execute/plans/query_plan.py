@@ -156,7 +156,8 @@ class QueryPlan:
     @cached_property
     def scalar(self) -> Compiled | None:
         """The function for the value of `SELECT expression`, if that takes no operators and little time."""
-        return None if self._fetching or self._makes_long_values else compile_single_value(self.query)
+        is_slow = self._fetching or self._makes_long_values or "crypt" in self.query.effects.calls
+        return None if is_slow else compile_single_value(self.query)
 
     async def tree(self, execution: Execution) -> CompiledTree:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""

@@ -4,6 +4,7 @@
     a range WITH &&                the numbers of its values; an open bound leaves out an even number
     a range WITH -|-               the number of each bound
     a network WITH &&              its addresses
+    an int4[] WITH &&              the number of each item
     a shape WITH && or ~=          its positions along the x axis
 
 Invariants:
@@ -14,7 +15,7 @@ Invariants:
 
 import math
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -36,7 +37,7 @@ with deferrable_imports():
 
 EQUALS, DIFFERS, OVERLAPS, TOUCHES, SAME = "=", "<>", "&&", "-|-", "~="
 INTERVALS_MAX = 16
-"""A multirange of more parts has one interval, which also covers its gaps."""
+"""A multirange or an array of more parts has one interval, which also covers its gaps."""
 _NARROW_BITS, _WIDE_BITS = 36, 68
 """Twice the values of 4 and of 8 bytes, in whole levels."""
 _SECOND_BITS = 23
@@ -64,6 +65,8 @@ def operator_for(symbol: str, type_: SqlType) -> Operator:
             lambda one, other: holds(shape(one), shape(other)),
             intervals=lambda value: [Interval(shapes.POSITION_BITS, *shapes.extents(value)[0])],
         )
+    if type_.element is not None:
+        return Operator(lambda one, other: bool({*one} & {*other} - {None}), intervals=_Line(type_.element).points)
     if type_.subtype is None:
         return Operator(_networks_overlap, intervals=lambda value: [_addresses(value)])
     spans, line, test = forms_of(type_).spans, _Line(forms_of(type_).subtype), overlaps if symbol == OVERLAPS else is_adjacent
@@ -107,6 +110,10 @@ class _Line:
 
     def point(self, value: Any) -> Interval:
         return self._interval(number := self._number(value), number)
+
+    def points(self, items: Iterable[Any]) -> list[Interval]:
+        numbers = sorted({self._number(item) for item in items if item is not None})
+        return [self._interval(numbers[0], numbers[-1])] if len(numbers) > INTERVALS_MAX else list(map(self._interval, numbers, numbers))
 
     def _interval(self, first: int, last: int) -> Interval:
         half = 1 << (self._bits - 1)
