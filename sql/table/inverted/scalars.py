@@ -6,7 +6,7 @@ from typing import Any
 from dsdb.sql.table.inverted.operator_class import INVERTED_CLASSES, Between, InvertedClass, Need, all_of, any_of, need_of_terms
 from dsdb.sql.table.table_rows import value_encoder
 from dsdb.sql.types.builtin.query_int import integer_terms
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import INT, SqlType
 
 _EMPTY = b""
 """The entry of an array that has no items but NULLs.  The key of an item is never empty."""
@@ -53,7 +53,7 @@ def _array_class(type_: SqlType) -> InvertedClass:
     searches |= {("<@", 0): is_contained, ("@>", 1): is_contained}
     for place in (0, 1):
         searches |= {("&&", place): lambda items: any_of(keys(items)), ("=", place): lambda items: all_of(entries(items))}
-    if type_.element.name is TypeName.INT:
+    if type_.element == INT:
         searches["@@", 0] = searches["~~", 1] = lambda query: need_of_terms(integer_terms(query), key)
     return InvertedClass(entries, searches)
 

@@ -20,9 +20,9 @@ SELECT gen_random_bytes(0);
 ---
 39000 Length not in range
 
-SELECT crypt('a', 'b');
+SELECT pgp_sym_encrypt('a', 'b');
 ---
-0A000 the function crypt is not supported
+0A000 the function pgp_sym_encrypt is not supported
 detail: dsdb has only a part of these extensions.
 
 SELECT uuid_nil(), uuid_generate_v3(uuid_ns_dns(), 'a.example'), uuid_generate_v5(uuid_ns_url(), 'ä');
