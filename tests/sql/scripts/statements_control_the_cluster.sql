@@ -18,6 +18,7 @@ idle_in_transaction_session_timeout | 0s | 0s | Default of the session setting o
 isolation_mode | strict | strict | Default of the session setting of this name, for sessions that begin later: strict or postgres.
 merge_after | 0s | 0s | Small ranges that have been idle for so long are merged with their neighbours; 0: never.
 password_chars_min | 8 | 8 | Characters that a new password has at least.
+postgres_version | 15 | 15 | Default of the session setting of this name, for sessions that begin later. dsdb start --postgres sets it.
 rebalance_moves_max | 64 | 64 | Most ranges whose replicas move at the same time.
 row_pages | ahead | ahead | Which blocks get a copy by row: none, those whose reads by key miss the cache, or all wide ones too.
 snapshot_bytes_per_s | 32MiB | 32MiB | Most bytes a second of replicas that a store sends, and receives. Unless it is set, repairs get 8 times that.
@@ -99,7 +100,7 @@ hint: did you mean "dead_after"?
 SHOW CLUSTER SETTING nothing_like_it;
 ---
 42704 there is no cluster setting "nothing_like_it"
-hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, enable_borrowed_timestamps, enable_follower_commits, enable_index_copies, enable_latched_reads, enable_lookup_prefetch, enable_read_leases, enable_speculative_reads, fold_percent, idle_in_transaction_session_timeout, isolation_mode, merge_after, password_chars_min, rebalance_moves_max, row_pages, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
+hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, enable_borrowed_timestamps, enable_follower_commits, enable_index_copies, enable_latched_reads, enable_lookup_prefetch, enable_read_leases, enable_speculative_reads, fold_percent, idle_in_transaction_session_timeout, isolation_mode, merge_after, password_chars_min, postgres_version, rebalance_moves_max, row_pages, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
 
 SHOW CLUSTER SETTING version;
 ---
