@@ -21,9 +21,9 @@ from psycopg.conninfo import make_conninfo
 
 from dsdb.node.embedded import open_embedded
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES
-from tests.differential.catalogue_differences import COLUMNS, NEWER_COLUMNS, ROWS, TABLES
-from tests.differential.postgres import run_postgres
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, NEWER_TABLES
+from tests.differential.catalogue_differences import COLUMNS, EXTRA_COLUMNS, ROWS, TABLES
+from tests.differential.postgres import IS_NEWER, run_postgres
 
 Row = dict[str, str | None]
 SCHEMA = Path(__file__).with_name("catalogue_schema.sql")
@@ -31,8 +31,9 @@ FUNCTIONS = SCHEMA.with_name("catalogue_functions.sql")
 DATABASE = "described"
 OF_EXTENSIONS = {"pg_stat_statements"}
 """PostgreSQL has these tables only with an extension."""
+PG_TABLES = NEWER_TABLES if IS_NEWER else CATALOG_TABLES
 SOURCES = {
-    **{name: f"pg_catalog.{name}{'()' * (name in FUNCTION_TABLES)}" for name in CATALOG_TABLES if name not in OF_EXTENSIONS},
+    **{name: f"pg_catalog.{name}{'()' * (name in FUNCTION_TABLES)}" for name in PG_TABLES if name not in OF_EXTENSIONS},
     **{name: f"information_schema.{name}" for name in INFORMATION_TABLES},
 }
 NAMES = {
@@ -43,6 +44,7 @@ NAMES = {
     "pg_operator": ("oprname", "oprleft", "oprright"), "pg_opfamily": ("opfmethod", "opfname"), "pg_policy": ("polrelid", "polname"),
     "pg_proc": ("proname", "proargtypes"), "pg_rewrite": ("ev_class", "rulename"), "pg_tablespace": ("spcname",),
     "pg_trigger": ("tgrelid", "tgname"), "pg_type": ("typnamespace", "typname"), "pg_cast": ("castsource", "casttarget"),
+    **({"pg_auth_members": ("roleid", "member")} if IS_NEWER else {}),
 }  # fmt: skip
 """The columns that identify an object, for the tables whose rows have oids."""
 VIEW_OIDS = {"relid": "pg_class", "indexrelid": "pg_class", "datid": "pg_database", "usesysid": "pg_authid", "grosysid": "pg_authid",
@@ -121,9 +123,9 @@ class Side:
 
 
 def _query(table: str) -> str:
-    columns = [column.name for column in (CATALOG_TABLES.get(table) or INFORMATION_TABLES[table]).columns if not column.hidden]
+    columns = [column.name for column in (PG_TABLES.get(table) or INFORMATION_TABLES[table]).columns if not column.hidden]
     items = [
-        f"pg_get_expr({name}, {TREES[name]}) AS {name}" if name in TREES else f'"{name}"' for name in columns if name not in NEWER_COLUMNS
+        f"pg_get_expr({name}, {TREES[name]}) AS {name}" if name in TREES else f'"{name}"' for name in columns if name not in EXTRA_COLUMNS
     ]
     return f"SELECT {', '.join(items)} FROM {SOURCES[table]}" + (_OF_USERS if table in ("columns", "tables", "views") else "")
 
@@ -142,8 +144,8 @@ def _keys(postgres: psycopg.Connection[Any]) -> dict[str, list[str]]:
             " WHERE contype = 'p' AND connamespace = 'pg_catalog'::regnamespace GROUP BY 1"
         ).fetchall()
     )
-    for name, table in (CATALOG_TABLES | INFORMATION_TABLES).items():
-        columns = [column.name for column in table.columns if not column.hidden and column.name not in NEWER_COLUMNS]
+    for name, table in (PG_TABLES | INFORMATION_TABLES).items():
+        columns = [column.name for column in table.columns if not column.hidden and column.name not in EXTRA_COLUMNS]
         keys.setdefault(name, [column for column in columns if VIEW_KEY.match(column) and "udt" not in column] or columns)
     keys |= dict.fromkeys(("udt_privileges", "role_udt_grants"), ("udt_schema", "udt_name", "grantee"))
     return keys | {"data_type_privileges": ["object_schema", "object_name", "object_type", "dtd_identifier"]}
@@ -152,7 +154,7 @@ def _keys(postgres: psycopg.Connection[Any]) -> dict[str, list[str]]:
 def _column_differences(ours: psycopg.Connection[Any], postgres: psycopg.Connection[Any]) -> Iterator[Difference]:
     for table, source in SOURCES.items():
         names = [[column.name for column in side.execute(f"SELECT * FROM {source} LIMIT 0").description] for side in (ours, postgres)]
-        if [name for name in names[0] if name not in NEWER_COLUMNS] != names[1]:
+        if [name for name in names[0] if name not in EXTRA_COLUMNS] != [name for name in names[1] if name not in EXTRA_COLUMNS]:
             yield Difference(table, "*", "names of columns", *names)
 
 
@@ -224,7 +226,7 @@ def differences(our_target: str, postgres_target: str) -> list[Difference]:
 def compare() -> list[Difference]:
     """Start both servers, and return the differences that are not known.  Raises NoPostgresError."""
     with run_postgres() as postgres:
-        node = open_embedded(None)
+        node = open_embedded(None, "18" if IS_NEWER else None)
         try:
             found = differences(f"host=127.0.0.1 port={node.address[1]} dbname=defaultdb", postgres)
         finally:

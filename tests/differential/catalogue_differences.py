@@ -2,6 +2,7 @@
 
 from dsdb.sql.ddl.routines.built_in import unregistered_functions
 from dsdb.sql.functions import FunctionKind
+from tests.differential.postgres import IS_NEWER
 
 _OF_ROWS = "|".join([each.name for each in unregistered_functions() if each.kind is FunctionKind.SET or each.result == "record"])
 _STORAGE = "describes PostgreSQL's files, pages or transaction ids"
@@ -21,12 +22,14 @@ TABLES = {
     "pg_stat_gssapi": "of other processes",
     "pg_stat_bgwriter": _OTHER_WORK,
     "pg_stat_wal": _OTHER_WORK,
+    "pg_stat_checkpointer": _OTHER_WORK,
+    **dict.fromkeys(("pg_aios", "pg_shmem_allocations_numa", "pg_stat_io"), "empty: dsdb has no shared buffers"),
     "pg_stat_slru": "empty: dsdb has no such caches",
 }
 """Tables that are not compared."""
 
-NEWER_COLUMNS = ("inherit_option", "set_option")
-"""Of pg_auth_members in PostgreSQL 16, whose GRANT dsdb has."""
+EXTRA_COLUMNS = ("domain_default",) if IS_NEWER else ("inherit_option", "set_option")
+"""Both versions have element_types of 15, and the options of pg_auth_members of 16."""
 
 COLUMNS = {
     r"pg_class\.(relfilenode|relpages|relallvisible|reltoastrelid|relfrozenxid|relminmxid)": _STORAGE,

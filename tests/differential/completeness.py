@@ -22,7 +22,7 @@ from dsdb.sql.bind.scalars.calls import is_built_in
 from dsdb.sql.catalog.absent import LIST_FILE, Absent, absent
 from dsdb.sql.catalog.code.triggers import BUILT_IN_FUNCTIONS
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES
-from tests.differential.catalogue_differences import COLUMN_TYPES, NEWER_COLUMNS
+from tests.differential.catalogue_differences import COLUMN_TYPES, EXTRA_COLUMNS
 from tests.differential.postgres import run_postgres
 
 Connection = psycopg.Connection[Any]
@@ -113,7 +113,7 @@ def column_faults(ours: Connection, postgres: Connection) -> Iterator[str]:
     own = {(schema, name): (columns, types) for schema, name, columns, types in ours.execute(_RELATIONS)}
     for schema, name, columns, types in postgres.execute(_RELATIONS):
         our_columns, our_types = own.get((schema, name), (columns, types))
-        if [column for column in our_columns if column not in NEWER_COLUMNS] != columns:
+        if [column for column in our_columns if column not in EXTRA_COLUMNS] != columns:
             yield f"{name}: dsdb has the columns {our_columns}, PostgreSQL {columns}"
             continue
         for column, our_type, type_ in zip(columns, our_types, types):

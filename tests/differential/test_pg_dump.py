@@ -15,7 +15,7 @@ from dsdb.cli.processes import ProcessCluster
 from tests.deployment.loopback import wait_until
 from tests.differential import definitions
 from tests.differential.pg_dump import Tools, compare, entries, installed_tools, new_database
-from tests.differential.postgres import NoPostgresError, run_postgres
+from tests.differential.postgres import NODE_OPTIONS, NoPostgresError, run_postgres
 from tests.seeds import seeds
 
 pytestmark = pytest.mark.long
@@ -56,7 +56,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
             postgres, versions = exits.enter_context(run_postgres()), installed_tools()
         except NoPostgresError as error:
             pytest.skip(str(error))
-        cluster = ProcessCluster(tmp_path_factory.mktemp("nodes"), nodes=3)
+        cluster = ProcessCluster(tmp_path_factory.mktemp("nodes"), nodes=3, options=list(NODE_OPTIONS))
         exits.callback(cluster.kill)
         cluster.wait_replicated(3)
         nodes = [f"postgresql://root@{node.address}/defaultdb?sslmode=disable&gssencmode=disable" for node in cluster.nodes]
