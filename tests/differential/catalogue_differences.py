@@ -50,6 +50,7 @@ COLUMNS = {
     r"pg_rewrite\.ev_(action|qual)": "PostgreSQL's internal form of a query",
     r"pg_stat(io|_xact)?_(all|user)_(tables|indexes|sequences)\.(?!.*(name|relid)$)\w+": _OTHER_WORK,
     r"pg_stat_(database|archiver|recovery_prefetch)\.(?!dat|numbackends)\w+": _OTHER_WORK,
+    r"pg_prepared_statements\.result_types": "NULL: dsdb does not keep them",
     r"pg_cursors\.creation_time": _NOT_COUNTED,
     r"pg_prepared_statements\.(prepare_time|generic_plans|custom_plans)": _NOT_COUNTED,
     r"pg_stat_activity\.backend_xmin": _NOT_COUNTED,
@@ -60,6 +61,8 @@ COLUMNS = {
 """Patterns of `table.column`."""
 
 ROWS = {
+    ("pg_available_extensions", r"^(fuzzystrmatch|pgcrypto)$" if IS_NEWER else "^$"): "dsdb lacks the functions of later versions",
+    ("pg_proc", r"^pg_restore_\w+_stats"): "dsdb lists the types of all variadic arguments",
     ("pg_proc", r"^pg_stat_reset"): "the function itself checks that its caller is a superuser",
     ("pg_proc", rf"^({_OF_ROWS})\."): "built-in functions list neither their OUT parameters nor an estimate of their rows",
     ("*", "pg_toast"): _STORAGE,

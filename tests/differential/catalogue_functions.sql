@@ -108,3 +108,4 @@ SELECT pg_size_bytes('1 byte');
 SELECT pg_size_bytes('9000 PB');
 SELECT x, pg_size_pretty(x) FROM unnest('{0,10.50,10239.9,10240,-20971519.5,1e30}'::numeric[]) x;
 SELECT pg_size_pretty(sum(n)) FROM generate_series(1::bigint, 1000) n;
+SELECT relname, pg_relation_is_publishable(oid) FROM pg_class WHERE relnamespace = 'public'::regnamespace OR relname = 'pg_class';

@@ -4,10 +4,13 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
 from dsdb.sql.catalog.options.tablespaces import tablespace_named
+from dsdb.sql.catalog.published_tables import why_unpublishable
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.parse.parser import parse_type
@@ -83,6 +86,11 @@ def _base_type(view: CatalogView, oid: int) -> int | None:
     if oid in OWN_TYPE_NAMES and (domain := INFORMATION_DOMAINS.get(OWN_TYPE_NAMES[oid][1])) is not None:
         return type_oid(domain.base)
     return None if view.type_text(oid) in ("-", "???") else oid
+
+
+def _is_publishable(view: CatalogView, oid: int) -> bool:
+    table = view.relation(oid)
+    return isinstance(table, TableDescriptor) and not is_virtual(table) and why_unpublishable(table, view.catalog) is None
 
 
 def _setting(view: CatalogView, name: str, is_optional: bool = False) -> str | None:
@@ -164,7 +172,7 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_is_other_temp_schema": _is_other_temporary,
     "pg_is_wal_replay_paused": lambda _: False,
     "pg_my_temp_schema": _temporary_schema,
-    "pg_relation_is_publishable": lambda *_: False,
+    "pg_relation_is_publishable": _is_publishable,
     "pg_tablespace_location": lambda view, oid: tablespace_named(oid, view.catalog).location if oid else "",
     "pg_get_triggerdef": trigger_definition,
     "pg_trigger_depth": lambda view: 0 if (nesting := view.execution.attempt.nesting) is None else nesting.trigger_depth,

@@ -412,9 +412,12 @@ def _constraint_table_usage(database: VisibleDatabase) -> Iterator[Row]:
 
 
 def _check_constraints(database: VisibleDatabase) -> Iterator[Row]:
+    def shown(definition: str) -> str:
+        return definition.removesuffix(" NOT VALID")[1:-1] if database.view.postgres.has_newer_catalog else definition
+
     for domain in _listed_domains(database):
         for each in domain.checks:
-            yield (*_domain_place(database, domain, each.name), check_text(domain, each, database.display).removeprefix("CHECK "))
+            yield (*_domain_place(database, domain, each.name), shown(check_text(domain, each, database.display).removeprefix("CHECK ")))
         for each in _domain_not_null(database, domain):
             yield (*_domain_place(database, domain, each.name), each.expression)
     for table in database.tables:
@@ -422,7 +425,7 @@ def _check_constraints(database: VisibleDatabase) -> Iterator[Row]:
             yield (*database.of_table(table, found.name), f"{found.column.name} IS NOT NULL")
         for check in _checks(table):
             clause = database.display.expression(check.expression, table)
-            yield (*database.of_table(table, check.name), f"({clause}){'' if check.is_valid else ' NOT VALID'}")
+            yield (*database.of_table(table, check.name), shown(f"({clause}){'' if check.is_valid else ' NOT VALID'}"))
 
 
 def _view_tables(database: VisibleDatabase) -> Iterator[Row]:

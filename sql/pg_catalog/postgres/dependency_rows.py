@@ -27,6 +27,7 @@ from dsdb.sql.ddl.tables.objects import ForeignKey, Index, Table, ViewQuery, col
 from dsdb.sql.ddl.tables.rules import rule_text
 from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows, relation_oid
+from dsdb.sql.pg_catalog.postgres.not_null_rows import listed_not_nulls
 from dsdb.sql.pg_catalog.postgres.relation_rows import parent_index
 from dsdb.sql.pg_catalog.postgres.server_rows import members_of
 from dsdb.sql.types.sql_type import array_of
@@ -57,6 +58,12 @@ def dependency_rows(view: CatalogView) -> Rows:
         found += _of_postgres(view, each, own)
     for dependent, needed, kind in dict.fromkeys(found):
         yield _fields(dependent) | _fields(needed, "ref") | {"deptype": kind}
+    for row in [each.row for each in listed_not_nulls(view)]:
+        fields = _fields(Address("pg_constraint", 0)) | {"objid": row["oid"], "deptype": AUTOMATIC}
+        if isinstance(key := row.get("conkey"), tuple):
+            yield fields | _fields(Address("pg_class", 0), "ref") | {"refobjid": row["conrelid"], "refobjsubid": key[0]}
+        else:
+            yield fields | _fields(Address("pg_type", 0), "ref") | {"refobjid": row["contypid"]}
 
 
 def _needs(view: CatalogView, each: CatalogObject) -> Iterator[tuple[Address, str]]:
