@@ -131,6 +131,8 @@ def test_clients_of_postgresql_log_in_with_a_password(node: Secure) -> None:
     for binding in ("disable", "prefer", "require"):
         with psycopg.connect(options, password=PASSWORD, channel_binding=binding) as connection:
             assert connection.execute("SELECT current_user").fetchone() == ("ann",)
+    with psycopg.connect(options, password=PASSWORD, sslnegotiation="direct", min_protocol_version="3.2") as connection:
+        assert connection.pgconn.full_protocol_version == 30002
     with pytest.raises(psycopg.OperationalError, match='password authentication failed for user "ann"'):
         psycopg.connect(options, password="wrong")
     with pytest.raises(psycopg.OperationalError, match="this node speaks TLS only"):
