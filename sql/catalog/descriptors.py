@@ -21,6 +21,7 @@ from dsdb.sql.catalog.partitioning import PartitionKey, PartitionOf
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import Locale, built_in_collation
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -226,11 +227,13 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """The format of the version that filled it, if results that it needs were corrected in that (`released.corrected_functions`)."""
     tablespace_id: int = 0
     """See `options.tablespaces`."""
+    has_period: bool = False
+    """Whether its `exclusion` was declared as a key WITHOUT OVERLAPS.  Its last column then cannot be empty."""
 
     @property
     def refuses_duplicates(self) -> bool:
         """Whether committed rows have distinct keys in it."""
-        return self.unique or (self.is_deferrable and not self.exclusion)
+        return self.unique or self.has_period or (self.is_deferrable and not self.exclusion)
 
     @property
     def refuses_rows(self) -> bool:
@@ -451,6 +454,11 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     def can_enforce(self, key: ForeignKeyDescriptor) -> bool:
         """Whether a foreign key of the table has its index: one to the table itself may be added or dropped together with it."""
         return key.parent_id != self.table_id or self.referenced_index(key.parent_columns) is not None
+
+    def period_check(self, index: IndexDescriptor) -> CheckDescriptor:
+        """Return the CHECK that a key WITHOUT OVERLAPS implies: an empty range overlaps nothing, so the key could repeat."""
+        column = quoted_name(self.column_by_id(index.columns[-1].column_id).name)
+        return CheckDescriptor(name=index.name, expression=f"NOT pg_catalog.isempty({column})")
 
     def has_hidden_key(self, index: IndexDescriptor) -> bool:
         """Whether an index is the primary one of a table without a primary key."""

@@ -6,6 +6,8 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.port import CatalogSnapshot
+from dsdb.sql.catalog.postgres_versions import PostgresVersion
 
 
 def parents_of(table: TableDescriptor, catalog: Catalog) -> list[TableDescriptor]:
@@ -32,3 +34,15 @@ def with_parents(table: TableDescriptor, parents: Sequence[TableDescriptor]) -> 
         columns=tuple([replace(each, is_local=each.is_local or each.name not in columns) for each in table.columns]),
         checks=tuple([replace(each, is_local=each.is_local or each.name not in checks) for each in table.checks]),
     )
+
+
+def with_root_identities(table: TableDescriptor, catalog: CatalogSnapshot, postgres: PostgresVersion) -> TableDescriptor:
+    """Return a partition with the identity columns that it shares with its root.  They are not stored, so DETACH ends them."""
+    if table.partition_of is None or not postgres.shares_identity:
+        return table
+    above = inheritable_columns(*catalog.ancestors(table.table_id)[-1:])
+    shared = {name: each.identity for name, each in above.items() if each.identity and not each.identity.is_default}
+    columns = [
+        each if each.identity or each.default else msgspec.structs.replace(each, identity=shared.get(each.name)) for each in table.columns
+    ]
+    return msgspec.structs.replace(table, columns=tuple(columns)) if shared else table

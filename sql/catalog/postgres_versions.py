@@ -13,6 +13,8 @@ class PostgresVersion(NamedTuple):
     """A major version."""
 
     number: int
+    shares_identity: bool
+    """Whether a partition has the identity columns of its root, also for statements that name it."""
     has_restrict_violation: bool
     """Whether the action RESTRICT of a foreign key fails with 23001, and not with 23503."""
     names_not_null: bool
@@ -37,6 +39,7 @@ class PostgresVersion(NamedTuple):
 
 POSTGRES_15 = PostgresVersion(
     number=15,
+    shares_identity=False,
     has_restrict_violation=False,
     names_not_null=False,
     qualifies_all_columns=True,
@@ -50,6 +53,7 @@ POSTGRES_15 = PostgresVersion(
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
+    shares_identity=True,
     has_restrict_violation=True,
     names_not_null=True,
     qualifies_all_columns=False,

@@ -41,7 +41,7 @@ CREATE TABLE bad (a json) PARTITION BY RANGE (a)
 CREATE TABLE bad (a int) PARTITION BY MAGIC (a)
 CREATE TABLE bad (a int) PARTITION BY RANGE (a) WITH (fillfactor = 50)
 CREATE TABLE bad (a int, b int GENERATED ALWAYS AS (a * 2) STORED) PARTITION BY RANGE (b)
-CREATE TABLE bad (a int, EXCLUDE (a WITH =)) PARTITION BY RANGE (a)
+CREATE TABLE bad (a int, b int, EXCLUDE (b WITH =)) PARTITION BY RANGE (a)
 INSERT INTO m (id, at, n) SELECT g, date '2023-12-20' + g * 3, g FROM generate_series(1, 30) g RETURNING id, tableoid::regclass
 INSERT INTO m VALUES (1, '2023-12-23')
 INSERT INTO m VALUES (100001, '2024-01-02')

@@ -85,6 +85,13 @@ def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, bi
         case ForeignKey():
             return _with_foreign_key(table, new, catalog, binder)
         case Exclusion():
+            if new.has_period:
+                columns = _key_columns(
+                    table, [ColumnName(key.value.name) for key in new.index.keys], "primary key" if new.is_key else "unique"
+                )
+                if new.is_key:
+                    name = name or primary_key_name(table, catalog)
+                    table, new = ready_for_key(table, name, columns), msgspec.structs.replace(new, name=name)
             return with_exclusion(table, new, partial(_is_taken, table, catalog), binder)
         case _:
             assert_never(new)

@@ -20,6 +20,7 @@ from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, class_names, key_types
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
+    DatatypeMismatchError,
     DuplicateTableError,
     FeatureNotSupportedError,
     ProgramLimitError,
@@ -53,7 +54,7 @@ def with_exclusion(table: TableDescriptor, new: Exclusion, is_taken: Callable[[s
     """Return a table with one more constraint.  is_taken: tells whether a name is.  Raises SqlErrors."""
     _check_clauses(table, new)
     definition = checked_index(new.index)
-    name = new.name or definition.default_name(table, binder, "excl", is_taken)
+    name = new.name or definition.default_name(table, binder, "key" if new.has_period else "excl", is_taken)
     if is_taken(name):
         raise DuplicateTableError(f'relation "{name}" already exists')
     table = definition.added_to(table, name, binder)
@@ -63,6 +64,8 @@ def with_exclusion(table: TableDescriptor, new: Exclusion, is_taken: Callable[[s
         method=new.index.method,
         buckets=0,
         is_constraint=True,
+        has_period=new.has_period,
+        is_key=new.is_key,
         is_deferrable=new.timing.is_deferrable,
         is_deferred=new.timing.is_deferred,
     )
@@ -92,6 +95,9 @@ def _check_clauses(table: TableDescriptor, new: Exclusion) -> None:
 def check_operators(table: TableDescriptor, binder: StatementBinder) -> None:
     """Check that the operators of a table's EXCLUDE constraints fit their columns.  Raises SqlErrors."""
     for index in [each for each in table.indexes if each.exclusion]:
+        if index.has_period and class_names(table, index)[-1] not in ("range_ops", "multirange_ops"):
+            column = table.column_by_id(index.columns[-1].column_id)
+            raise DatatypeMismatchError(f'column "{column.name}" in WITHOUT OVERLAPS is not a range or multirange type')
         for at, (symbol, name, type_) in enumerate(zip(index.exclusion, class_names(table, index), key_types(table, index))):
             is_ordered = ACCESS_METHODS[index.method].is_ordered
             if symbol not in ((EQUALS,) if is_ordered else _OF_CLASSES.get(name, (EQUALS, DIFFERS))):

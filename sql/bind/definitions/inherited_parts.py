@@ -55,6 +55,7 @@ def index_shape(table: TableDescriptor, index: IndexDescriptor) -> object:
         index.method,
         index.operator_classes,
         index.exclusion,
+        index.has_period,
     )
 
 
@@ -122,7 +123,8 @@ def _with_new_index(table: TableDescriptor, parent: TableDescriptor, index: Inde
     if index.is_key:
         name = primary_key_name(table, catalog)
         table = ready_for_key(table, name, [column_ids(parent, table)[part.column_id] for part in index.columns])
-    table = with_copied_index(table, parent, index, catalog, "excl" if index.exclusion else "key" if index.is_constraint else "idx")
+    suffix = "idx" if not index.is_constraint else "key" if index.refuses_duplicates else "excl"
+    table = with_copied_index(table, parent, index, catalog, suffix)
     changes = {"name": name} if index.is_key else {}
     return with_index(table, table.indexes[-1], comment=None, index_comment=None, **changes)
 

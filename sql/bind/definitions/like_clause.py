@@ -157,7 +157,7 @@ def _with_constraint_comments(table: TableDescriptor, source: LikeSource) -> Tab
 
 def _with_indexes(table: TableDescriptor, like: LikeSource, catalog: Catalog) -> TableDescriptor:
     for index in shown_indexes(like.table):
-        if index.exclusion or not index.is_constraint:
+        if (index.exclusion and not index.has_period) or not index.is_constraint:
             comments = (None if index.exclusion else index.comment, index.index_comment) if "comments" in like.options else (None, None)
             copied = _replace(index, comment=comments[0], index_comment=comments[1])
             table = with_copied_index(table, like.table, copied, catalog, "excl" if index.exclusion else "idx")

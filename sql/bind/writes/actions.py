@@ -30,6 +30,7 @@ from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, Write
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.inheritance import with_root_identities
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
@@ -65,6 +66,8 @@ class WriteBinder:
         self.binder = binder
         self.relation = WrittenRelation(state, table, verb, node.key)
         self.table = with_domain_defaults(self.relation.table, binder.catalog)
+        if self.table.partition_of is not None:
+            self.table = with_root_identities(self.table, binder.catalog, binder.context.postgres)
         self.target = WriteTarget(self.relation.table, state.database, schema=schema_name(state.catalog, self.table))
         self.writer = bind_writer(self.target, binder)
         self.scalars: list[Scalar] = []

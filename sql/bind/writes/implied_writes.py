@@ -12,6 +12,7 @@ from dsdb.sql.bind.writes.sequence_order import load_in_sequence_order
 from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_default, bind_writer, policy_violation
 from dsdb.sql.bind.writes.triggers import BoundTriggers, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
+from dsdb.sql.catalog.inheritance import with_root_identities
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.errors import InvalidColumnReferenceError
@@ -36,7 +37,8 @@ def bind_load(
     changed: for rows that a schema change copies, the positions of their new values; these rows fire no triggers.  policy_names: the
     table's columns in the condition of a policy, which the caller adds as the last scalar.
     """
-    columns, names = with_domain_defaults(target.table, binder.catalog).columns, policy_names or list(target.columns)
+    table = with_root_identities(target.table, binder.catalog, binder.context.postgres)
+    columns, names = with_domain_defaults(table, binder.catalog).columns, policy_names or list(target.columns)
     given = {at: ResultColumn(names[at], columns[at].type) for at in positions}
     scalars, numbered = list[Scalar](), list[SequenceDefault]()
     for at, each in enumerate(columns):

@@ -281,6 +281,9 @@ class RowConstraints:
         checks += [
             (check.name, stored(check.expression, Use.CHECK)) for check in table.checks if check.not_null is None and check.is_enforced
         ]
+        for index in table.indexes:
+            if index.has_period and index.state >= IndexState.WRITE_ONLY:
+                checks.append((index.name, stored(table.period_check(index).expression, Use.CHECK)))
         self._checks = tuple([(name, rule.compiled) for name, rule in checks])
         self.conditions = (*domains, *[rule for _, rule in checks])
         """The tests of domains, which raise their errors, and the CHECK constraints."""

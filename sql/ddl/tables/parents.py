@@ -54,7 +54,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetType,
     ValidateConstraint,
 )
-from dsdb.sql.parse.schema.constraints import Check, Unique
+from dsdb.sql.parse.schema.constraints import Check, Exclusion, Unique
 from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.text.names import quoted_name
@@ -168,7 +168,11 @@ def _with_inherited_parts(table: TableDescriptor, parent: TableDescriptor, parts
 def reaches_children(action: AlterAction, table: TableDescriptor) -> bool:
     """Tell whether an action on a table may change its children."""
     match action:
-        case AddConstraint(Check(is_no_inherit=False) | Unique(is_key=True)) | AddIndexConstraint(is_primary=True) | Rename(kind="column"):
+        case (
+            AddConstraint(Check(is_no_inherit=False) | Unique(is_key=True) | Exclusion(is_key=True))
+            | AddIndexConstraint(is_primary=True)
+            | Rename(kind="column")
+        ):
             return True
         case DropConstraint() | ValidateConstraint() | AlterConstraint() | Rename(kind="constraint"):
             return action.name in inheritable_checks(table) or find_not_null(table, action.name) is not None

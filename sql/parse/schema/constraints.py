@@ -3,6 +3,7 @@
 Not here: NOT NULL (`tables`), and what the names mean (`dsdb.sql.bind.definitions.constraints`).
 """
 
+from itertools import count, takewhile
 from typing import NamedTuple, TypeAlias
 
 import msgspec
@@ -90,6 +91,9 @@ class Exclusion(msgspec.Struct, frozen=True, kw_only=True):
     index: CreateIndexStatement
     operators: tuple[str, ...]
     timing: Timing
+    has_period: bool = False
+    """Whether it was written as UNIQUE (…, column WITHOUT OVERLAPS), or if is_key as such a PRIMARY KEY."""
+    is_key: bool = False
 
 
 Constraint: TypeAlias = Unique | Check | ForeignKey | Exclusion
@@ -131,10 +135,14 @@ def take_constraint(parser: Parser, name: str | None, column: ColumnName | None 
     return _foreign_key(parser, name, column)
 
 
-def _unique(parser: Parser, name: str | None, column: ColumnName | None) -> Unique:
+def _unique(parser: Parser, name: str | None, column: ColumnName | None) -> Unique | Exclusion:
     if is_key := not parser.take("UNIQUE"):
         parser.expect("PRIMARY", "KEY")
     nulls_distinct = is_key or take_nulls_distinct(parser)
+    if column is None and _list_has(parser, "WITHOUT", "OVERLAPS"):
+        if not nulls_distinct:
+            raise FeatureNotSupportedError("NULLS NOT DISTINCT is not supported with WITHOUT OVERLAPS")
+        return _key_with_period(parser, name, is_key=is_key)
     if column is None:
         columns = take_key_columns(parser, has_order=is_key)
     else:
@@ -159,9 +167,35 @@ def _unique(parser: Parser, name: str | None, column: ColumnName | None) -> Uniq
     )
 
 
+def _list_has(parser: Parser, *words: str) -> bool:
+    """Tell whether the list of columns that follows has some words in a row.  "" stands for the name of a column."""
+    listed = list(takewhile(lambda word: word not in (")", ""), map(parser.after, count())))
+    runs = zip(*[listed[at:] for at in range(len(words))])
+    return any(all(found == word if word else found != "," for found, word in zip(run, words)) for run in runs)
+
+
+def _key_with_period(parser: Parser, name: str | None, *, is_key: bool) -> Exclusion:
+    def key() -> IndexKey:
+        column = exp.Column(this=parser.identifier())
+        return IndexKey(value=column, operator_class="", class_options=(), is_descending=False, has_other_nulls=False)
+
+    position = parser.position()
+    parser.expect("(")
+    keys = tuple(parser.listed(key))
+    parser.expect("WITHOUT", "OVERLAPS", ")")
+    if len(keys) < 2:
+        raise SqlSyntaxError("constraint using WITHOUT OVERLAPS needs at least two columns")
+    index = _exclusion_index(parser, position, "gist", keys)
+    timing = timing_of(take_marks(parser, "PRIMARY KEY" if is_key else "UNIQUE", DEFERRABLE))
+    operators = (*["="] * (len(keys) - 1), "&&")
+    return Exclusion(name=name, position=position, index=index, operators=operators, timing=timing, has_period=True, is_key=is_key)
+
+
 def _foreign_key(parser: Parser, name: str | None, column: ColumnName | None) -> ForeignKey:
     if column is None:
         parser.expect("FOREIGN", "KEY")
+        if _list_has(parser, ",", "PERIOD", ""):
+            raise FeatureNotSupportedError("a foreign key with PERIOD is not supported", position=parser.position())
     columns = take_key_columns(parser) if column is None else (column,)
     parser.expect("REFERENCES")
     position, parent = parser.position(), parser.name()
@@ -217,8 +251,16 @@ def _exclusion(parser: Parser, name: str | None) -> Exclusion:
     parser.expect("EXCLUDE")
     method = parser.word(NO_NAME) if parser.take("USING") else "btree"
     keys, operators = zip(*parser.wrapped_list(element))
+    index = _exclusion_index(parser, position, method, keys)
+    if parser.take("WHERE"):
+        index = msgspec.structs.replace(index, predicate=parser.wrapped(parser.scalar))
+    timing = timing_of(take_marks(parser, "EXCLUDE", DEFERRABLE))
+    return Exclusion(name=name, position=position, index=index, operators=operators, timing=timing)
+
+
+def _exclusion_index(parser: Parser, position: int, method: str, keys: tuple[IndexKey, ...]) -> CreateIndexStatement:
     included, parameters = take_included(parser), take_with(parser)
-    index = CreateIndexStatement(
+    return CreateIndexStatement(
         name="",
         table=(),
         position=position,
@@ -228,12 +270,10 @@ def _exclusion(parser: Parser, name: str | None) -> Exclusion:
         nulls_distinct=True,
         parameters=parameters,
         tablespace=take_tablespace(parser, "USING", "INDEX"),
-        predicate=parser.wrapped(parser.scalar) if parser.take("WHERE") else None,
+        predicate=None,
         is_unique=False,
         if_not_exists=False,
     )
-    timing = timing_of(take_marks(parser, "EXCLUDE", DEFERRABLE))
-    return Exclusion(name=name, position=position, index=index, operators=operators, timing=timing)
 
 
 def take_marks(parser: Parser, kind: str, *allowed: str) -> set[str]:

@@ -84,7 +84,7 @@ def pretty_expressions(text: str) -> str:
 
 def _key_constraint(view: CatalogView, found: Index, is_pretty: bool = False) -> str:
     """Return the definition of a PRIMARY KEY, UNIQUE or EXCLUDE constraint."""
-    if found.index.exclusion:
+    if found.index.exclusion and not found.index.has_period:
         return exclusion_text(found.table, found.index, view.display(is_pretty=is_pretty)) + timing_text(found.index)
     index = replace(found.index, columns=tuple([replace(part, descending=False) for part in found.index.columns]), other_nulls=())
     return key_constraint_text(found.table, index, view.display(), is_primary=found.is_primary or index.is_key) + timing_text(index)

@@ -30,6 +30,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.inheritance import with_root_identities
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.roles import ROOT_ID, Right
@@ -133,7 +134,8 @@ def _columns(database: VisibleDatabase) -> Iterator[Row]:
         if table.is_materialized:
             continue
         writable = writable_columns(table, database.catalog)
-        for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+        columns = with_root_identities(table, database.catalog, database.view.postgres).columns
+        for position, column in enumerate((column for column in columns if not column.hidden), start=1):
             domain = next(iter(domains_of(column.type, database.catalog)), None)
             data_type, place, short = type_names(database, column.type if domain is None else domain.base)
             is_nullable = not column.is_required and (domain is None or not domain.is_required)
@@ -325,7 +327,7 @@ def _unique_keys(table: TableDescriptor) -> Iterator[IndexDescriptor]:
     """Yield the indexes of PRIMARY KEY and UNIQUE constraints."""
     if table.query is None and not table.has_hidden_key(table.primary):
         yield table.primary
-    yield from (index for index in table.indexes if index.is_constraint and not index.exclusion and index.state is IndexState.PUBLIC)
+    yield from (index for index in table.indexes if index.is_constraint and index.refuses_duplicates and index.state is IndexState.PUBLIC)
 
 
 def _key_column_usage(database: VisibleDatabase) -> Iterator[Row]:

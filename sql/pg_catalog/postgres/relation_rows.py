@@ -15,6 +15,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.inheritance import with_root_identities
 from dsdb.sql.catalog.object_ids import (
     collation_oid,
     default_oid,
@@ -142,7 +143,9 @@ def persistence(view: CatalogView, relation: TableDescriptor | SequenceDescripto
 def attribute_rows(view: CatalogView) -> Rows:
     """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
     for relation in view.relations():
-        table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
+        is_sequence = isinstance(relation, SequenceDescriptor)
+        table = sequence_table(relation) if isinstance(relation, SequenceDescriptor) else relation
+        table = with_root_identities(table, view.catalog, view.postgres)
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             own: Fields = {
                 "attrelid": relation_oid(relation),
@@ -150,7 +153,7 @@ def attribute_rows(view: CatalogView) -> Rows:
                 "attstattarget": view.statistics_target(column.statistics_target),
             }
             own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id)
-            own["attnotnull"] = not column.nullable or table is not relation or (column.is_required and view.postgres.names_not_null)
+            own["attnotnull"] = not column.nullable or is_sequence or (column.is_required and view.postgres.names_not_null)
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
             own |= {"attgenerated": "v"} if column.is_virtual and not _is_older_dump(view) else {}
             own |= inheritance_of(view, table, column) if table.inherits_from else {}
@@ -277,13 +280,16 @@ def constraint_rows(view: CatalogView) -> Rows:
         for found in view.indexes_of(table):
             if found.is_constraint:
                 key = [numbers.get(part.column_id, 0) for part in found.index.columns]
-                kind = "p" if found.is_primary or found.index.is_key else "x" if found.index.exclusion else "u"
+                kind = (
+                    "p" if found.is_primary or found.index.is_key else "x" if found.index.exclusion and not found.index.has_period else "u"
+                )
                 own: Fields = {
                     "oid": found.oid,
                     "conname": found.index.name,
                     "contype": kind,
                     "conindid": found.oid,
                     "conkey": tuple(key),
+                    "conperiod": found.index.has_period,
                     "conexclop": exclusion_oids(table, found.index),
                 }
                 yield common | own | _timing(found.index) | _inherited(parent_oid(view, found.oid) if found.index.parent_index else None)

@@ -113,3 +113,28 @@ def computed_columns(life: Life, name: str, column: str, executor: str) -> str |
         text = f"UPDATE ONLY {name} SET unknown_yet = NULL RETURNING 1"
         expect_rows("NULL despite a NOT NULL constraint", text, life.ask(text, or_else=("23502",)).rows, [])
     return None
+
+
+@kind()
+def not_null_in_two_steps(draw: Draw) -> Command:
+    table = stored_table(draw)
+    return call("validate_not_null", table, draw.pick(each for each in table.columns if not each.is_row))
+
+
+@command
+def validate_not_null(life: Life, name: str, column: str) -> str | None:
+    """Add a NOT NULL that is NOT VALID.  Queries must still find PostgreSQL's NULLs, and just these make its validation fail."""
+    table = find_table(life, name)
+    if table is None or column not in map(str, table.columns) or _lacks_them(life):
+        return "skipped"
+    query = f"SELECT 1 FROM {name} WHERE {column} IS NULL"
+    expected = life.inspector.theirs.run(query)
+    with _rolled_back(life):
+        # Released versions refuse it, and so does a cluster that still has their version.
+        if sqlstate := life.ask(f"ALTER TABLE {name} ADD NOT NULL {column} NOT VALID", or_else=("42601", "55000", REFUSED)).sqlstate:
+            return sqlstate
+        expect_rows("the rows with NULL", query, life.ask(query).rows, expected.rows)
+        answer = life.ask(f"ALTER TABLE {name} ALTER {column} SET NOT NULL", or_else=("23502",))
+    if bool(answer.sqlstate) != bool(expected.rows):
+        raise DifferenceError("the validation of NOT NULL", f"{query}\ndsdb: {answer}")
+    return None

@@ -215,3 +215,103 @@ attname | attstorage | attstattarget
 a | e | NULL
 b | x | NULL
 SELECT 2
+
+DROP TABLE whole, p;
+---
+
+CREATE TABLE numbered (id int GENERATED ALWAYS AS IDENTITY, k int) PARTITION BY LIST (k);
+---
+
+CREATE TABLE leaf PARTITION OF numbered DEFAULT;
+---
+
+INSERT INTO numbered (k) VALUES (1) RETURNING id;
+---
+
+INSERT INTO leaf (k) VALUES (2) RETURNING id;
+---
+
+INSERT INTO leaf VALUES (9, 9);
+---
+
+UPDATE numbered SET k = k + 1, id = DEFAULT WHERE k = 2 RETURNING id;
+---
+
+SELECT attidentity FROM pg_attribute WHERE attrelid = 'leaf'::regclass AND attnum = 1;
+---
+
+ALTER TABLE numbered DETACH PARTITION leaf;
+---
+
+INSERT INTO leaf (k) VALUES (3);
+---
+
+CREATE EXTENSION btree_gist;
+---
+
+CREATE TABLE stay (room int, guest int, period int4range, PRIMARY KEY (room, period WITHOUT OVERLAPS));
+---
+
+INSERT INTO stay VALUES (1, 1, '[1,3)'), (1, 1, '[3,5)'), (2, 1, '[1,3)');
+---
+
+INSERT INTO stay VALUES (1, 2, '[2,4)');
+---
+
+INSERT INTO stay VALUES (1, 2, '[2,4)') ON CONFLICT ON CONSTRAINT stay_pkey DO NOTHING;
+---
+
+INSERT INTO stay VALUES (1, 2, 'empty');
+---
+
+INSERT INTO stay VALUES (1, 2, NULL);
+---
+
+ALTER TABLE stay ADD UNIQUE (guest, period WITHOUT OVERLAPS);
+---
+
+ALTER TABLE stay ADD UNIQUE (guest, room WITHOUT OVERLAPS);
+---
+
+ALTER TABLE stay ADD UNIQUE (period WITHOUT OVERLAPS);
+---
+
+ALTER TABLE stay ADD PRIMARY KEY (guest);
+---
+
+ALTER TABLE stay ADD paid int4multirange DEFAULT '{}';
+---
+
+ALTER TABLE stay ADD UNIQUE (guest, paid WITHOUT OVERLAPS);
+---
+
+UPDATE stay SET paid = NULL;
+---
+
+ALTER TABLE stay ADD UNIQUE (guest, paid WITHOUT OVERLAPS) DEFERRABLE;
+---
+
+CREATE TABLE stays (LIKE stay INCLUDING ALL);
+---
+
+CREATE TABLE rooms (room int, period int4range, PRIMARY KEY (room, period WITHOUT OVERLAPS)) PARTITION BY LIST (room);
+---
+
+CREATE TABLE room PARTITION OF rooms DEFAULT;
+---
+
+INSERT INTO rooms VALUES (1, '[1,3)'), (1, '[2,3)');
+---
+
+INSERT INTO rooms VALUES (1, 'empty');
+---
+
+ALTER TABLE rooms ADD FOREIGN KEY (room, period) REFERENCES stay;
+---
+
+# PostgreSQL differs: it has such foreign keys.
+ALTER TABLE stays ADD FOREIGN KEY (room, PERIOD period) REFERENCES stay;
+---
+
+SELECT conname, contype, pg_get_constraintdef(oid), pg_get_indexdef(conindid) FROM pg_constraint WHERE conperiod AND contype <> 'f' ORDER BY 1;
+---

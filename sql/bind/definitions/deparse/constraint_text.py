@@ -132,7 +132,7 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
         definition = key_constraint_text(table, primary, display, is_primary=True) + hashed
         yield Constraint(name=primary.name, kind="PRIMARY KEY", definition=definition, storage=storage)
     for index in shown_indexes(table):
-        if index.is_constraint and index.exclusion:
+        if index.is_constraint and index.exclusion and not index.has_period:
             yield Constraint(name=index.name, kind="EXCLUDE", definition=exclusion_text(table, index, display), storage=timing_text(index))
         elif index.is_constraint:
             definition = key_constraint_text(table, index, display, is_primary=index.is_key)
@@ -167,7 +167,7 @@ def key_constraint_text(table: TableDescriptor, index: IndexDescriptor, display:
     """Return the text that follows the name of a PRIMARY KEY or UNIQUE constraint, without its storage."""
     kind = "PRIMARY KEY" if is_primary else "UNIQUE" if index.nulls_distinct else "UNIQUE NULLS NOT DISTINCT"
     included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
-    return f"{kind} ({keys_text(table, index, display)}){included}"
+    return f"{kind} ({keys_text(table, index, display)}{' WITHOUT OVERLAPS' * index.has_period}){included}"
 
 
 def exclusion_text(table: TableDescriptor, index: IndexDescriptor, display: Display) -> str:

@@ -142,6 +142,8 @@ class TableWork:
 
     async def _validate_rule(self, index: IndexDescriptor) -> None:
         """Look for conflicts in the complete index of an EXCLUDE or DEFERRABLE constraint, which has taken them without an error."""
+        if index.has_period:
+            await self._validate_check(self._table.period_check(index))
         if index.exclusion:
             bound = bind_index(index, self._target, self._binder)
             assert isinstance(bound, ExclusionEntries), index
