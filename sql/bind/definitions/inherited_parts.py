@@ -123,7 +123,7 @@ def _with_new_index(table: TableDescriptor, parent: TableDescriptor, index: Inde
     if index.is_key:
         name = primary_key_name(table, catalog)
         table = ready_for_key(table, name, [column_ids(parent, table)[part.column_id] for part in index.columns])
-    suffix = "idx" if not index.is_constraint else "key" if index.refuses_duplicates else "excl"
+    suffix = "excl" if index.exclusion else "key" if index.is_constraint else "idx"
     table = with_copied_index(table, parent, index, catalog, suffix)
     changes = {"name": name} if index.is_key else {}
     return with_index(table, table.indexes[-1], comment=None, index_comment=None, **changes)

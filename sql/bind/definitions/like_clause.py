@@ -87,10 +87,11 @@ def _definitions(source: LikeSource, binder: StatementBinder) -> Iterator[str]:
         return
     if binder.session.settings.postgres.names_not_null:
         yield from [f"CONSTRAINT {quoted_name(each.name)} {each.definition}" for each in not_nulls(table).values()]
+    copied_later = {index.name for index in table.indexes if index.exclusion and not index.is_key}
     for constraint in constraints_of(table, binder.catalog):
         if constraint.kind == "CHECK" and "constraints" in options:
             yield f"CONSTRAINT {quoted_name(constraint.name)} {constraint.definition}"
-        elif constraint.kind in ("PRIMARY KEY", "UNIQUE") and "indexes" in options:
+        elif constraint.kind in ("PRIMARY KEY", "UNIQUE") and "indexes" in options and constraint.name not in copied_later:
             yield constraint.definition + constraint.storage
 
 
@@ -157,7 +158,7 @@ def _with_constraint_comments(table: TableDescriptor, source: LikeSource) -> Tab
 
 def _with_indexes(table: TableDescriptor, like: LikeSource, catalog: Catalog) -> TableDescriptor:
     for index in shown_indexes(like.table):
-        if (index.exclusion and not index.has_period) or not index.is_constraint:
+        if (index.exclusion and not index.is_key) or not index.is_constraint:
             comments = (None if index.exclusion else index.comment, index.index_comment) if "comments" in like.options else (None, None)
             copied = _replace(index, comment=comments[0], index_comment=comments[1])
             table = with_copied_index(table, like.table, copied, catalog, "excl" if index.exclusion else "idx")

@@ -218,100 +218,156 @@ SELECT 2
 
 DROP TABLE whole, p;
 ---
+DROP TABLE
 
 CREATE TABLE numbered (id int GENERATED ALWAYS AS IDENTITY, k int) PARTITION BY LIST (k);
 ---
+CREATE TABLE
 
 CREATE TABLE leaf PARTITION OF numbered DEFAULT;
 ---
+CREATE TABLE
 
 INSERT INTO numbered (k) VALUES (1) RETURNING id;
 ---
+id
+1
+INSERT 0 1
 
 INSERT INTO leaf (k) VALUES (2) RETURNING id;
 ---
+id
+2
+INSERT 0 1
 
 INSERT INTO leaf VALUES (9, 9);
 ---
+428C9 cannot insert a non-DEFAULT value into column "id"
+detail: Column "id" is an identity column defined as GENERATED ALWAYS.
 
 UPDATE numbered SET k = k + 1, id = DEFAULT WHERE k = 2 RETURNING id;
 ---
+id
+3
+UPDATE 1
 
 SELECT attidentity FROM pg_attribute WHERE attrelid = 'leaf'::regclass AND attnum = 1;
 ---
+attidentity
+a
+SELECT 1
 
 ALTER TABLE numbered DETACH PARTITION leaf;
 ---
+ALTER TABLE
 
 INSERT INTO leaf (k) VALUES (3);
 ---
+23502 null value in column "id" of relation "leaf" violates not-null constraint
+detail: Failing row contains (null, 3).
 
 CREATE EXTENSION btree_gist;
 ---
+CREATE EXTENSION
 
 CREATE TABLE stay (room int, guest int, period int4range, PRIMARY KEY (room, period WITHOUT OVERLAPS));
 ---
+CREATE TABLE
 
 INSERT INTO stay VALUES (1, 1, '[1,3)'), (1, 1, '[3,5)'), (2, 1, '[1,3)');
 ---
+INSERT 0 3
 
 INSERT INTO stay VALUES (1, 2, '[2,4)');
 ---
+23P01 conflicting key value violates exclusion constraint "stay_pkey"
+detail: Key (room, period)=(1, [2,4)) conflicts with existing key (room, period)=(1, [1,3)).
 
 INSERT INTO stay VALUES (1, 2, '[2,4)') ON CONFLICT ON CONSTRAINT stay_pkey DO NOTHING;
 ---
+INSERT 0 0
 
 INSERT INTO stay VALUES (1, 2, 'empty');
 ---
+23514 new row for relation "stay" violates check constraint "stay_pkey"
+detail: Failing row contains (1, 2, empty).
 
 INSERT INTO stay VALUES (1, 2, NULL);
 ---
+23502 null value in column "period" of relation "stay" violates not-null constraint
+detail: Failing row contains (1, 2, null).
 
 ALTER TABLE stay ADD UNIQUE (guest, period WITHOUT OVERLAPS);
 ---
+23P01 could not create exclusion constraint "stay_guest_period_key"
+detail: Key (guest, period)=(1, [1,3)) conflicts with key (guest, period)=(1, [1,3)).
 
 ALTER TABLE stay ADD UNIQUE (guest, room WITHOUT OVERLAPS);
 ---
+42804 column "room" in WITHOUT OVERLAPS is not a range or multirange type
 
 ALTER TABLE stay ADD UNIQUE (period WITHOUT OVERLAPS);
 ---
+42601 constraint using WITHOUT OVERLAPS needs at least two columns
 
 ALTER TABLE stay ADD PRIMARY KEY (guest);
 ---
+42P16 multiple primary keys for table "stay" are not allowed
 
 ALTER TABLE stay ADD paid int4multirange DEFAULT '{}';
 ---
+ALTER TABLE
 
 ALTER TABLE stay ADD UNIQUE (guest, paid WITHOUT OVERLAPS);
 ---
+23514 check constraint "stay_guest_paid_key" of relation "stay" is violated by some row
 
 UPDATE stay SET paid = NULL;
 ---
+UPDATE 3
 
 ALTER TABLE stay ADD UNIQUE (guest, paid WITHOUT OVERLAPS) DEFERRABLE;
 ---
+ALTER TABLE
 
 CREATE TABLE stays (LIKE stay INCLUDING ALL);
 ---
+CREATE TABLE
 
 CREATE TABLE rooms (room int, period int4range, PRIMARY KEY (room, period WITHOUT OVERLAPS)) PARTITION BY LIST (room);
 ---
+CREATE TABLE
 
 CREATE TABLE room PARTITION OF rooms DEFAULT;
 ---
+CREATE TABLE
 
 INSERT INTO rooms VALUES (1, '[1,3)'), (1, '[2,3)');
 ---
+23P01 conflicting key value violates exclusion constraint "room_pkey"
+detail: Key (room, period)=(1, [2,3)) conflicts with existing key (room, period)=(1, [1,3)).
 
 INSERT INTO rooms VALUES (1, 'empty');
 ---
+23514 new row for relation "room" violates check constraint "room_pkey"
+detail: Failing row contains (1, empty).
 
 ALTER TABLE rooms ADD FOREIGN KEY (room, period) REFERENCES stay;
 ---
+42830 there is no unique constraint matching given keys for referenced table "stay"
 
 # PostgreSQL differs: it has such foreign keys.
 ALTER TABLE stays ADD FOREIGN KEY (room, PERIOD period) REFERENCES stay;
 ---
+0A000 a foreign key with PERIOD is not supported
 
 SELECT conname, contype, pg_get_constraintdef(oid), pg_get_indexdef(conindid) FROM pg_constraint WHERE conperiod AND contype <> 'f' ORDER BY 1;
 ---
+conname | contype | pg_get_constraintdef | pg_get_indexdef
+room_pkey | p | PRIMARY KEY (room, period WITHOUT OVERLAPS) | CREATE UNIQUE INDEX room_pkey ON public.room USING gist (room, period)
+rooms_pkey | p | PRIMARY KEY (room, period WITHOUT OVERLAPS) | CREATE UNIQUE INDEX rooms_pkey ON ONLY public.rooms USING gist (room, period)
+stay_guest_paid_key | u | UNIQUE (guest, paid WITHOUT OVERLAPS) DEFERRABLE | CREATE UNIQUE INDEX stay_guest_paid_key ON public.stay USING gist (guest, paid)
+stay_pkey | p | PRIMARY KEY (room, period WITHOUT OVERLAPS) | CREATE UNIQUE INDEX stay_pkey ON public.stay USING gist (room, period)
+stays_guest_paid_excl | u | UNIQUE (guest, paid WITHOUT OVERLAPS) DEFERRABLE | CREATE UNIQUE INDEX stays_guest_paid_excl ON public.stays USING gist (guest, paid)
+stays_pkey | p | PRIMARY KEY (room, period WITHOUT OVERLAPS) | CREATE UNIQUE INDEX stays_pkey ON public.stays USING gist (room, period)
+SELECT 6
