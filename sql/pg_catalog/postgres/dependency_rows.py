@@ -105,7 +105,8 @@ def _of_postgres(view: CatalogView, each: CatalogObject, own: Address) -> Iterat
         case ForeignKey() if (key := parent_index(view, each.desc)[1]) is not None:
             yield own, Address("pg_class", key.oid), NORMAL
         case ViewQuery():
-            yield from ((own, Address("pg_class", relation_oid(each.table)), deptype) for deptype in (INTERNAL, NORMAL))
+            deptypes = [INTERNAL] if view.postgres.has_newer_catalog else [INTERNAL, NORMAL]
+            yield from ((own, Address("pg_class", relation_oid(each.table)), deptype) for deptype in deptypes)
             for keyed in tables_grouped_by_key(each.table, view.catalog, view.execution.session):
                 yield own, Address("pg_constraint", index_oid(keyed, keyed.primary)), NORMAL
 
