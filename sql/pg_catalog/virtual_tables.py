@@ -87,13 +87,14 @@ class VirtualTables:
 
     def __init__(self, execution: Execution) -> None:
         self._execution = execution
-        self._tables: dict[int, VirtualTable] = {}
+        self._tables: dict[tuple[int, int], VirtualTable] = {}
+        """By id and version: through a view, one statement may read the columns of both versions of PostgreSQL."""
 
     def table(self, table: TableDescriptor) -> VirtualTable:
         """Return one of them."""
-        if table.table_id not in self._tables:
-            self._tables[table.table_id] = VirtualTable(self._execution, table)
-        return self._tables[table.table_id]
+        if (key := (table.table_id, table.version)) not in self._tables:
+            self._tables[key] = VirtualTable(self._execution, table)
+        return self._tables[key]
 
     async def rows(self, table: TableDescriptor, positions: Sequence[int]) -> Sequence[Row]:
         """Return some columns of all rows of a table.  Raises PortError."""

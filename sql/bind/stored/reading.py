@@ -150,8 +150,11 @@ def _mark_selections(text: str, trees: Sequence[exp.Expr]) -> None:
 def _mark_catalog_tables(tree: exp.Expr) -> None:
     for node in find_all(tree, exp.Table):
         if node.name in NEWER_TABLES:
-            columns = find_all(node.parent_select or tree, exp.Column)
-            NAMED_COLUMNS.set(node, frozenset([each.name for each in columns if each.table == node.alias_or_name]))
+            query, above = node.parent_select or tree, node.find_ancestor(exp.Subquery, exp.Select)
+            aliases = (node.alias_or_name, above and above.alias)  # the second is that of a join
+            columns = [each.name for each in find_all(query, exp.Column) if each.table and each.table in aliases]
+            fields = [each.name for each in find_all(query, exp.Dot) if not columns]
+            NAMED_COLUMNS.set(node, frozenset([*columns, *fields]))
 
 
 def uses_type(stored: StoredText, table: TableDescriptor, labels: EnumLabels, names: Names) -> bool:

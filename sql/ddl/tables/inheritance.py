@@ -66,6 +66,12 @@ class ParentChangePlan:
         need_txn_block(execution)
         first = execution.catalog
         result = await self._inner.run(execution)
+        parent = execution.catalog.family(self._table_id)[0]
+        required = [each.column for each in self._actions if isinstance(each, SetNotNull) and each.is_required and not each.is_constraint]
+        for column in () if self._is_only else filter(None, map(parent.column, required)):
+            if column.is_required and not column.passes_not_null:
+                message = f'the NOT NULL of column "{column.name}" of relation "{parent.name}" is NO INHERIT'
+                raise FeatureNotSupportedError(message, hint="Use ALTER CONSTRAINT ... INHERIT.")
         self.is_writing, notices = self._inner.is_writing, list(result.notices)
         # A table has more ancestors than any of its parents.
         for child in sorted(first.family(self._table_id)[1:], key=lambda each: len(first.ids_above(each.table_id))):

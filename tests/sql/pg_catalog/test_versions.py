@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdb.sql.errors import InsufficientPrivilegeError, UndefinedColumnError, UndefinedTableError
+from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, UndefinedColumnError, UndefinedTableError
 from tests.sql.pg_catalog.test_catalogue_reads import Client, run
 
 
@@ -40,6 +40,27 @@ def test_stored_queries_of_one_version_work_in_the_other() -> None:
             await each.rows("REFRESH MATERIALIZED VIEW m")
             assert await each.rows("SELECT DISTINCT daticulocale, num_done, f(), attndims FROM a, b, m") == [(None, 0, False, 1)]
             assert await each.rows("SELECT pg_get_viewdef('a') ~ 'daticulocale' AND pg_get_viewdef('b') ~ 'datlocale'") == [(True,)]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("query", ["* FROM pg_database", "(d).* FROM pg_database d", "* FROM (pg_database CROSS JOIN (SELECT 1 x) q) j"])
+def test_one_statement_reads_a_table_in_both_versions(query: str) -> None:
+    async def scenario(older: Client) -> None:
+        newer = await newer_client(older)
+        await older.rows(f"CREATE VIEW v AS SELECT {query}")
+        assert await newer.rows("SELECT DISTINCT v.datconnlimit, d.datconnlimit FROM v JOIN pg_database d USING (oid)") == [(-1, -1)]
+
+    run(scenario)
+
+
+def test_set_not_null_is_refused_if_it_cannot_reach_the_children() -> None:
+    async def scenario(older: Client) -> None:
+        newer = await newer_client(older)
+        await newer.script("CREATE TABLE t (a int NOT NULL NO INHERIT); CREATE TABLE c () INHERITS (t)")
+        await newer.rows("ALTER TABLE ONLY t ALTER a SET NOT NULL")
+        with pytest.raises(FeatureNotSupportedError):
+            await newer.rows("ALTER TABLE t ALTER a SET NOT NULL")
 
     run(scenario)
 
