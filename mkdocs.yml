@@ -71,6 +71,7 @@ nav:
       - Transactions and isolation: sql/transactions.md
       - Locks: sql/locks.md
       - Notifications: sql/notifications.md
+      - Scheduled SQL: sql/scheduled.md
       - Historical reads: sql/past.md
       - Tables: sql/tables.md
       - Indexes: sql/indexes.md

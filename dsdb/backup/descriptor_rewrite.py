@@ -9,6 +9,7 @@ Invariants:
   It is also an error as the owner of a SECURITY DEFINER routine, which would otherwise run as the superuser who restores it.
 - A user who is no superuser owns all that is restored, and needs the rights to create it.
 - A row TTL is paused.  Otherwise it would delete the rows that have expired since, which may be just those that are wanted.
+- The jobs of pg_cron are paused, because the original may still run them.
 - No existing object is changed, except that the database gets types.
 - A restore checks no row, so an existing domain must demand nothing that the backup's did not.
 - Triggers and stored expressions were bound to the backup's routine, so all its calls must be valid for an existing one.
@@ -29,6 +30,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.casts import CastDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.extensions import CRON_LAUNCHES, PG_CRON, ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
@@ -122,7 +124,7 @@ class DescriptorRewrite:
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
         made: list[Part] = []
         for part in parts:
-            made.append(self._paused(self._owned(new_ids.renumbered(self._with_labels(part)))))
+            made.append(self._as_copy(self._paused(self._owned(new_ids.renumbered(self._with_labels(part))))))
             await turn()
         self.routines = [part for part in made if isinstance(part, RoutineDescriptor)]
         for part in self._with_free_names(_with_children(made)):
@@ -337,6 +339,9 @@ class DescriptorRewrite:
         if isinstance(part, SchemaDescriptor) and part.name == large_objects.SCHEMA:
             # Their functions use these tables as root, so no other role may decide what is in them.
             raise InsufficientPrivilegeError("must be superuser to restore a database that has had large objects")
+        if isinstance(part, ExtensionDescriptor) and part.name == PG_CRON.name:
+            # Its rows say as whom commands run.
+            raise InsufficientPrivilegeError("must be superuser to restore a database with pg_cron")
         if isinstance(part, CastDescriptor) and not (id_of_type(part.source) or id_of_type(part.target)):
             raise InsufficientPrivilegeError("must be superuser to restore a cast between built-in types")
         if isinstance(part, RoutineDescriptor):
@@ -350,8 +355,15 @@ class DescriptorRewrite:
         self.notices.append(warning(f'the row TTL of table "{part.name}" is paused: ALTER TABLE … RESET (ttl_pause) resumes it'))
         return _replace(part, ttl=_replace(part.ttl, is_paused=True))
 
+    def _as_copy(self, part: Part) -> Part:
+        if not isinstance(part, ExtensionDescriptor) or part.name != PG_CRON.name:
+            return part
+        self.notices.append(warning(f"the jobs of pg_cron are paused: ALTER DATABASE … SET {CRON_LAUNCHES} = on resumes them"))
+        return _replace(part, is_copy=True)
+
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         database = _replace(database, name=self._target.name, is_template=False, allows_connections=True, connections_max=-1)
+        database = _replace(database, settings=tuple([each for each in database.settings if each[0] != CRON_LAUNCHES]))
         role = self._access.role
         if role.is_superuser:
             return database

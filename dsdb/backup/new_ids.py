@@ -26,6 +26,7 @@ T = TypeVar("T")
 
 OBJECT_FIELDS = frozenset(
     {"database_id", "schema_id", "table_id", "sequence_id", "type_id", "parent_id", "owner_table_id", "referenced_by", "inherits_from"}
+    | {"member_ids"}
     | {kind.ID_FIELD for kind in MEMBER_KINDS.values()}
 )
 """Fields with ids of objects of all kinds, which come from one counter.  0 stands for schema `public`."""

@@ -97,6 +97,8 @@ def repaired_tables(
     """
     mended = RepairedStatements([], [], [], [])
     made = {match[1] for text in others if (match := _SEQUENCE.match(text))}
+    if any(text.startswith("CREATE EXTENSION IF NOT EXISTS pg_cron ") for text in others):
+        made |= {"cron.jobid_seq", "cron.runid_seq"}
     for at, table in enumerate(tables):
         earlier = "".join(each.create for each in tables[: at + 1] if "nextval(" in each.create)
         mended.creates.append(_with_defaults(table, earlier, made, mended))

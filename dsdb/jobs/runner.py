@@ -1,4 +1,4 @@
-"""The job runner: starts schema changes, changefeeds, subscriptions, scheduled backups and row TTL, and adopts those of dead nodes.
+"""The job runner: starts schema changes, changefeeds, subscriptions, schedules and row TTL, and adopts those of dead nodes.
 
     due, and no owner in its row ──────────────────────┐
     its owner has restarted, or is silent for too long ┴─▶ take the claim ─▶ work, with heartbeats ─▶ release the claim

@@ -396,7 +396,7 @@ async def _give_back(parts: NodeParts) -> None:
     if has_most_nodes():
         with trio.move_on_after(JOBS_END_S):
             async with trio.open_nursery() as nursery:
-                for runner in (parts.change_feeds, parts.schedules, parts.subscriptions, parts.row_ttl):
+                for runner in (parts.change_feeds, parts.schedules, parts.subscriptions, parts.row_ttl, parts.cron_jobs):
                     nursery.start_soon(runner.stop)
     with trio.move_on_after(GIVE_BACK_S):
         await parts.sequences.stop()

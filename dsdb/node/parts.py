@@ -28,6 +28,7 @@ from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.flow import LEADERS, PART, ExchangeBuffers, FragmentRunner, Gatherer, LeaderLookup, LocalReader, PartJoiner
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
 from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs, SchemaChanges, VersionCollector, VersionHolds
+from dsdb.jobs.cron_jobs import CronJobs
 from dsdb.jobs.released_keys import ReleasedKeys
 from dsdb.jobs.subscriptions import Subscriptions
 from dsdb.kv.descriptor import RangeDescriptor
@@ -49,7 +50,6 @@ from dsdb.node.cluster.steering import Steering
 from dsdb.node.connections import ConnectionDispatcher
 from dsdb.node.cut_off import CutOffWatch
 from dsdb.node.duplicate import DuplicateSearch
-from dsdb.node.full_disks import describe_full_disks
 from dsdb.node.http.history import LoadHistory, read_node
 from dsdb.node.http.loop_lag import LoopLag
 from dsdb.node.http.readiness import Readiness
@@ -95,6 +95,8 @@ from dsdb.txn.notifications.sending import ANNOUNCE, Announcement
 
 with deferrable_imports():
     from dsdb.backup.service import NodeBackups
+    from dsdb.node.full_disks import describe_full_disks
+    from dsdb.session.scheduled import run_scheduled
     from dsdb.sql.bind.definitions.needed_format import format_of_texts
     from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
     from dsdb.sql.routines.invoke import call_routine, call_together
@@ -504,6 +506,7 @@ class NodeParts:
         self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
         self.sessions.publisher = services
+        self.cron_jobs = CronJobs(services, self.executor, partial(run_scheduled, self.sessions), self._clock, leads, self.tasks)
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:
         """Start the tasks of all parts, from the lowest layer up.  run_store: runs `Store.run`."""
@@ -534,6 +537,7 @@ class NodeParts:
             ("subscriptions", self.subscriptions.run),
             ("schedules", self.schedules.run),
             ("TTL jobs", self.row_ttl.run),
+            ("cron jobs", self.cron_jobs.run),
             ("old versions", self.version_collector.run),
             ("statistics", self.statistics.run),
             ("notifications", NotificationDelivery(self.services.listeners, self.transactions).run),

@@ -37,6 +37,7 @@ from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in, texts_of
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.ddl.core.objects import CatalogObject, Place
+from dsdb.sql.ddl.extensions import InstalledExtension
 from dsdb.sql.ddl.graph import ObjectGraph
 from dsdb.sql.ddl.roles.text import default_rights_texts, rights_texts
 from dsdb.sql.ddl.routines.functions import Routine
@@ -178,6 +179,8 @@ class _DumpWriter:
         self._objects = [each for each in self._order.graph.objects if each.object_id not in self._hidden]
         self.tables = [each for each in self._objects if each.object_id in self._tables]
         self.sequences = [each for each in self._objects if isinstance(each, SequenceObject)]
+        self._of_extensions = {number: each for each in InstalledExtension.every(place) for number in each.desc.member_ids}
+        """The extension of each member."""
         self._created: set[int] = set()
         self._unfinished: list[Domain] = []
         self._validations: list[CreateStatement] = []
@@ -203,7 +206,12 @@ class _DumpWriter:
             if each.object_id in self._hidden:
                 continue
             needs = self._needs(each)
-            if each.object_id in self._tables:
+            if (extension := self._of_extensions.get(each.object_id)) is not None:
+                yield from self.created([extension])
+                if each.object_id in self._tables:
+                    # It has no effect, but a dump has the rows of the tables that it creates.
+                    yield _statement("table", each, f"CREATE TABLE IF NOT EXISTS {each.named(is_qualified=True)} ()", [extension])
+            elif each.object_id in self._tables:
                 text = create_table_text(self._order.first_forms[each.object_id], self._catalog, is_first=True)
                 yield _statement("table", each, text, needs)
             elif isinstance(each, Table):
@@ -251,7 +259,8 @@ class _DumpWriter:
         """Yield all statements that follow the rows."""
         catalog, checks = self._catalog, list[CreateStatement]()
         yield from self.created([each for each in self._objects if each.object_id and each.object_id not in self._declared])
-        forms = [(each, self._tables[each.object_id], self._order.first_forms[each.object_id]) for each in self.tables]
+        own = [each for each in self.tables if each.object_id not in self._of_extensions]
+        forms = [(each, self._tables[each.object_id], self._order.first_forms[each.object_id]) for each in own]
         for each, table, first in forms:
             yield from (_statement("default", each, text, [each]) for text in _later_defaults(table, first, catalog))
         for each, table, first in forms:
@@ -267,7 +276,7 @@ class _DumpWriter:
         yield from (_statement("constraint", each, text, [each]) for each in self._objects for text in each.later_statements())
         yield from self._attachments()
         # A partition may change how the triggers of its parent fire.
-        holders = [each for each in self._objects if isinstance(each, Table)]
+        holders = [each for each in self._objects if isinstance(each, Table) and each.object_id not in self._of_extensions]
         for each in sorted(holders, key=lambda each: len(catalog.ancestors(each.object_id))):
             yield from (_statement("trigger", each, text, [each]) for text in trigger_texts(each.desc, catalog))
             for rule in each.desc.rules:

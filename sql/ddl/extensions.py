@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Self
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.extensions import (
@@ -34,11 +35,14 @@ from dsdb.sql.ddl.tables.objects import Default, TablePart, ViewQuery
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InsufficientPrivilegeError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import ExtensionStatement
-from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.inverted.classes import is_scalar_class
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
+
+with deferrable_imports():
+    from dsdb.sql.ddl.extension_scripts import ExtensionScriptPlan
 
 _ALIAS = r"\bAS \w+\(|\w+\([\w, ]*\) AS (?:NOT )?(?:MATERIALIZED )?\("
 _NAMES = re.compile(rf"""{_ALIAS}|'(?:[^']|'')*'|"(?:[^"]|"")*"|pg_proc\."\d+"\.\w+|::(?P<type>\w+)|(?P<function>\w+)\(""")
@@ -168,7 +172,7 @@ def _implied(name: str, place: Place) -> ExtensionDescriptor:
     )
 
 
-def plan_extension(statement: ExtensionStatement, binder: StatementBinder, graph_of: GraphOf) -> DdlPlan:
+def plan_extension(statement: ExtensionStatement, binder: StatementBinder, graph_of: GraphOf) -> Plan:
     """Plan one of these statements.  dsdb has one version of each extension, which it gives for any that is asked for."""
     name = statement.name
 
@@ -198,7 +202,8 @@ def plan_extension(statement: ExtensionStatement, binder: StatementBinder, graph
         )
         return ()
 
-    return DdlPlan(statement.tag, edit)
+    plan = DdlPlan(statement.tag, edit)
+    return ExtensionScriptPlan(EXTENSIONS[name], plan) if name in EXTENSIONS and EXTENSIONS[name].schema else plan
 
 
 def _available(name: str) -> Extension:
@@ -218,7 +223,7 @@ def _check_may_create(extension: Extension, place: Place, access: Access) -> Non
 
 def _schema_id(extension: Extension, name: str | None, place: Place) -> int | None:
     """Return the schema for a new extension: 0 for `public`, None for pg_catalog.  Raises SqlErrors."""
-    if name == PG_CATALOG or (name is None and not extension.is_relocatable):
+    if name == PG_CATALOG or extension.schema or (name is None and not extension.is_relocatable):
         return None
     if not extension.is_relocatable:
         raise FeatureNotSupportedError(f'extension "{extension.name}" must be installed in schema "{PG_CATALOG}"')

@@ -18,7 +18,7 @@ from dsdb.sql.catalog.rights import Access, InSchema
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.ddl.collations import UserCollation
-from dsdb.sql.ddl.core.objects import NORMAL, CatalogObject, Place, check_schema_right
+from dsdb.sql.ddl.core.objects import AUTOMATIC, NORMAL, CatalogObject, Place, check_schema_right
 from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.extensions import InstalledExtension
 from dsdb.sql.ddl.publications import Publication, PublicationSchema, PublicationTable
@@ -154,6 +154,9 @@ class ObjectGraph:
         for each in [each for kind in NON_RELATION_KINDS if kind is not Routine for each in kind.every(self.place)]:
             for need in each.needs():
                 users.setdefault(need.object_id, []).append((each, need.deptype))
+            # So no member of an extension is dropped without it.
+            for member_id in each.desc.member_ids if isinstance(each, InstalledExtension) else ():
+                users.setdefault(member_id, []).append((each, NORMAL))
         return users
 
     def _indexed_objects(self, desc: InSchema, kinds: _Kinds = _PART_KINDS) -> list[CatalogObject]:
@@ -203,3 +206,5 @@ class ObjectGraph:
             candidates = [*self._finder.objects(number), *catalog.contents(number)]
             yield from self._users_of(number, users_own(catalog, self.place.database.database_id, candidates), kinds)
             yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._objects_of(needed.unlisted_tables())))
+            if isinstance(needed, InstalledExtension):
+                yield from ((self.by_id[member_id], AUTOMATIC) for member_id in needed.desc.member_ids)

@@ -5,6 +5,8 @@ Invariants:
 - The elements run as the owner of the schema, with the schema first in search_path.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from dsdb.sql.bind.statements.nested import NestedStatement
@@ -38,37 +40,37 @@ class SchemaElementsPlan:
     async def run(self, execution: Execution) -> Result:
         """Create the schema, and run the elements."""
         need_txn_block(execution)
-        schema, attempt = self._statement.schema, execution.attempt
+        schema = self._statement.schema
         name = new_schema_name(schema, execution.session)
         statements = [ParsedStatement(text=text, tree=_in_schema(tree, name)) for text, tree in self._statement.elements]
         result = await plan_create_schema(schema).run(execution)
-        execution.use_draft(execution.draft, execution.catalog)  # nested statements start from the outermost one's catalogue
-        routine = _enclosing_routine(name, execution)
-        nesting = attempt.nesting = attempt.nesting or Nesting()
-        frame = execution.services.new_frame(execution, nesting, RoutineCall(routine, (), VOID))
-        with own_settings(execution, routine, nesting):
-            for statement in statements:
-                await frame.run(NestedStatement(statement, ()), ())
+        place = place_of(execution.catalog, execution.session)
+        owner_id = place.database.owner_of_public if (made := place.names.schema(name)) is None else made.owner_id
+        path = ", ".join(filter(None, [quoted_name(name), execution.session.setting("search_path")]))
+        await run_elements(statements, execution, owner_id=owner_id, search_path=path)
         return result
 
 
-def _enclosing_routine(name: str, execution: Execution) -> RoutineDescriptor:
-    """Return a routine with the role and the search_path for the elements of a schema."""
-    place = place_of(execution.catalog, execution.session)
-    owner_id = place.database.owner_of_public if (schema := place.names.schema(name)) is None else schema.owner_id
-    path = ", ".join(filter(None, [quoted_name(name), execution.session.setting("search_path")]))
-    return RoutineDescriptor(
+async def run_elements(statements: Sequence[ParsedStatement], execution: Execution, *, owner_id: int, search_path: str) -> None:
+    """Run statements within a schema change, as a SECURITY DEFINER routine would."""
+    execution.use_draft(execution.draft, execution.catalog)  # nested statements start from the outermost one's catalogue
+    routine = RoutineDescriptor(
         routine_id=0,
-        database_id=place.database.database_id,
-        name=name,
+        database_id=place_of(execution.catalog, execution.session).database.database_id,
+        name="",
         arguments=(),
         result=VOID,
         language="sql",
         body="",
         owner_id=owner_id,
         is_security_definer=True,
-        settings=(("search_path", path),),
+        settings=(("search_path", search_path),),
     )
+    nesting = execution.attempt.nesting = execution.attempt.nesting or Nesting()
+    frame = execution.services.new_frame(execution, nesting, RoutineCall(routine, (), VOID))
+    with own_settings(execution, routine, nesting):
+        for statement in statements:
+            await frame.run(NestedStatement(statement, ()), ())
 
 
 def _in_schema(tree: ElementTree, schema: str) -> ElementTree:

@@ -1,16 +1,24 @@
-"""The functions behind pg_input_is_valid and pg_input_error_info, which try to read a text as a built-in type."""
+"""The functions behind pg_input_is_valid and pg_input_error_info, which try to read a text as a built-in type.
+
+dsdb_is_schedule does the same for a schedule of pg_cron.
+"""
 
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.formats import define_formatted, text_parser
 from dsdb.sql.functions.json.path_parser import parse_path
+from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.sql.types.times.time_zone import UTC
+
+with deferrable_imports():
+    from dsdb.sql.text.cron import is_job_schedule
 
 ERROR_FIELDS = ("message", "detail", "hint", "sql_error_code")
 JSON_PATH = "jsonpath"
@@ -60,5 +68,10 @@ def _checking(given: SqlType, _: SqlType) -> Callable[[Any], Any]:
     return check
 
 
+def _is_schedule(text: str) -> bool:
+    return is_job_schedule(text)
+
+
 define_formatted("INPUT_ERROR", _checking)
 define_of_rows("INPUT_IS_VALID(each) -> bool", lambda *_: lambda error: error[0] is None)
+define("dsdb_is_schedule(text) -> bool", duckdb="{udf}", evaluate=_is_schedule, since=6)

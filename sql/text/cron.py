@@ -1,14 +1,17 @@
-"""Times of schedules, as crontab writes them: minute, hour, day of the month, month, day of the week.  All times are UTC.
+"""Times of schedules, as crontab writes them: minute, hour, day of the month, month, day of the week.
 
     30 2 * * 1-5     at 2:30 from Monday to Friday          @daily     0 0 * * *
+
+Times are UTC, except for pg_cron.  That also has `$` for the last day of the month, and intervals such as `10 seconds`.
 
 Invariants:
 - As in cron, a day fits if one of its two fields fits, unless one of them is `*`.
 """
 
+import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from dsdb.sql.errors import InvalidParameterError
 
@@ -26,6 +29,9 @@ _NAMES = {
     "month": ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
     "weekday": ["sun", "mon", "tue", "wed", "thu", "fri", "sat"],
 }
+_LAST_DAY = 0
+"""Stands for `$` among the days."""
+_SECONDS = re.compile(r"\s*0?([1-9]|[1-5][0-9])\s*seconds?\s*", re.IGNORECASE | re.ASCII)
 _DAYS_MAX = 8 * 366
 """29 February comes again after eight years at most."""
 
@@ -54,17 +60,53 @@ class Cron(NamedTuple):
         raise AssertionError("read_cron refuses times that never come")
 
     def _fits(self, day: datetime) -> bool:
-        fits = (day.day in self.days, day.isoweekday() % 7 in self.weekdays)
+        is_last = _LAST_DAY in self.days and (day + timedelta(days=1)).day == 1
+        fits = (day.day in self.days or is_last, day.isoweekday() % 7 in self.weekdays)
         return day.month in self.months and (all(fits) if self.is_any_day else any(fits))
 
 
-def read_cron(text: str) -> Cron:
-    """Read five fields, or a name such as @daily.  Raises InvalidParameterError."""
+class Zone(Protocol):
+    """A time zone.  Times are in microseconds."""
+
+    def offset_at(self, moment: int) -> int:
+        """Return the offset east of Greenwich at a time in UTC."""
+
+    def to_utc(self, local: int) -> int:
+        """Convert local time to UTC.  Of two such moments, return the later one."""
+
+
+def is_job_schedule(text: str) -> bool:
+    """Tell whether a text is a schedule of pg_cron."""
+    try:
+        return bool(_SECONDS.fullmatch(text) or read_cron(text, has_last_day=True))
+    except InvalidParameterError:
+        return False
+
+
+def next_run_ms(text: str, zone: Zone, last_ms: int, now_ms: int) -> int:
+    """Return the first time of a schedule of pg_cron after now.  An interval counts from `last_ms`.  Raises InvalidParameterError.
+
+    When clocks change, a schedule for all hours keeps its pace.  Others run once in a repeated hour, and after a skipped one.
+    """
+    if seconds := _SECONDS.fullmatch(text):
+        interval_ms = int(seconds[1]) * 1000
+        return now_ms + interval_ms - (now_ms - last_ms) % interval_ms
+    cron, offset_ms = read_cron(text, has_last_day=True), zone.offset_at(now_ms * 1000) // 1000
+    local_ms = round(cron.after(datetime.fromtimestamp((now_ms + offset_ms) // 1000, UTC)).timestamp()) * 1000
+    keeps_pace = len(cron.hours) == 24 and local_ms - offset_ms - now_ms <= 3_600_000
+    return local_ms - offset_ms if keeps_pace else zone.to_utc(local_ms * 1000) // 1000
+
+
+def read_cron(text: str, *, has_last_day: bool = False) -> Cron:
+    """Read five fields, or a name such as @daily.  has_last_day: accept `$`.  Raises InvalidParameterError."""
     fields = _NAMED.get(text.strip().lower(), text).split()
     if len(fields) != len(_FIELDS):
         raise _error(text)
     try:
-        values = [frozenset(_values(field.lower(), *known)) for field, known in zip(fields, _FIELDS)]
+        values = [
+            frozenset([_LAST_DAY] if has_last_day and (known[0], field) == ("day", "$") else _values(field.lower(), *known))
+            for field, known in zip(fields, _FIELDS)
+        ]
     except ValueError:
         raise _error(text) from None
     minutes, hours, days, months, weekdays = values

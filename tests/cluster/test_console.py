@@ -94,10 +94,14 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
     browser.open(f"{url}#jobs")
     browser.wait_for("Events", "#main")
     with dsdb.connect(cluster.url, autocommit=True) as connection:
+        connection.execute("CREATE EXTENSION pg_cron")
+        connection.execute("SELECT cron.schedule('ratio', '1 second', 'SELECT 1 / 0')")
+        assert "ratio" in browser.wait_for("division by zero", "#main")
         connection.execute("SELECT pg_create_logical_replication_slot('waiting', 'pgoutput')")
         browser.open(f"{url}#replication")
         assert "There is no subscription." in browser.wait_for("no reader", "#main")
         connection.execute("SELECT pg_drop_replication_slot('waiting')")
+        connection.execute("DROP EXTENSION pg_cron")
     browser.open(f"{url}#sql")
     browser.wait_for("defaultdb", "select")
     run = "(text) => { document.querySelector('textarea').value = text; document.querySelector('#run').click(); }"

@@ -51,6 +51,7 @@ b> UPDATE "Order" SET body = body || 'x' WHERE id = 3
 \restore_moment
 \restore_cluster
 a> ALTER TABLE "Order" ADD size int GENERATED ALWAYS AS (length(body)) STORED
+\scheduled 'public."Order"'
 \clone
 \dump parquet
 \pg_dump out ""

@@ -110,6 +110,8 @@ def _of_server(source: Server, name: str) -> Iterator[Finding]:
     if names := source.column(f"SELECT pubname FROM pg_publication WHERE pubname !~ '^{OWN_NAME}' ORDER BY 1"):
         remedy = "After the switch, create them in dsdb, and point their subscribers there."
         yield Finding(f"publications do not move: {_listed(names)}", remedy, is_blocking=False)
+    if source.rows("SELECT FROM pg_extension WHERE extname = 'pg_cron'"):
+        yield Finding("the jobs of pg_cron do not move", "Deactivate them before the switch, and schedule them in dsdb.", is_blocking=False)
     if names := foreign_subscriptions(source):
         remedy = "Disable them before the switch, and create them in dsdb."
         yield Finding(f"subscriptions write to the source, and do not move: {_listed(names)}", remedy, is_blocking=False)

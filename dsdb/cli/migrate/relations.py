@@ -48,7 +48,7 @@ def is_users_schema(server: Server) -> str:
 
 def relations_of(server: Server) -> list[Relation]:
     """Return the relations of users, by name.  Those of extensions come with their extension, and are left out."""
-    own = "" if server.is_dsdb else "AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')"
+    own = "AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')"
     found = server.rows(f"""
         SELECT c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence = 'p', c.relispopulated, c.relispartition,
             greatest(c.reltuples, 0)::bigint

@@ -4,6 +4,8 @@ Their types, functions and operators are built in, and every database can use th
 which schema the catalogue shows them.  Schema `system` and its tables are shown as members of `plpgsql`, so that pg_dump and tools that
 compare schemas leave them out.  An extension of their own would be written into the schema files of tools such as Rails.
 
+pg_cron is the exception: it has stored tables and functions (`dsdb.sql.ddl.extension_scripts`).
+
 Invariants:
 - An extension that a stored object uses counts as installed, in pg_catalog if it has no descriptor.  So a dump loads into PostgreSQL.
 - A user's type or function hides that of an extension with the same name.
@@ -11,9 +13,11 @@ Invariants:
 Not here: which objects use an extension (`dsdb.sql.ddl.extensions`).
 """
 
-from typing import ClassVar, NamedTuple
+from collections.abc import Sequence
+from typing import ClassVar, NamedTuple, Protocol
 
 from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.roles import Right
 
 _OPTIONAL_FROM = (1 << 28) - 1_024
 """The least oid of an extension that is not built in.  No table reaches it: clients join pg_description by the oid alone."""
@@ -37,6 +41,10 @@ class Extension(NamedTuple):
     """Whether it can be in another schema than pg_catalog."""
     since: int = 1
     """The first version of the cluster that has it."""
+    schema: str = ""
+    """The schema of its stored objects, if it has any."""
+    public_rights: tuple[tuple[str, Right], ...] = ()
+    """The privileges that PUBLIC gets on its relations, by their names."""
 
     @property
     def is_built_in(self) -> bool:
@@ -53,6 +61,20 @@ class ExtensionDescriptor(Member, frozen=True, kw_only=True):
 
     extension_id: int
     is_in_catalog: bool = False
+    member_ids: tuple[int, ...] = ()
+    """Its stored objects.  They are dropped with it, and dumps have only their rows and privileges."""
+    is_copy: bool = False
+    """Whether a restore or a copy of the database has made these."""
+
+
+class _Members(Protocol):
+    def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
+        """As in `Catalog`."""
+
+
+def fixed_extension(catalog: _Members, database_id: int, extension: Extension) -> ExtensionDescriptor | None:
+    """Find the descriptor of an extension that is not relocatable."""
+    return next((each for each in catalog.members_named(database_id, extension.name) if isinstance(each, ExtensionDescriptor)), None)
 
 
 def _language(oid: int, name: str, comment: str) -> Extension:
@@ -62,8 +84,27 @@ def _language(oid: int, name: str, comment: str) -> Extension:
 SYSTEM_EXTENSION = _language(13_002, "plpgsql", "PL/pgSQL procedural language")
 FORMER_EXTENSION = Extension(13_001, "dsdb", "1.0", "schema system, which every database has without it", is_relocatable=False)
 """Released versions had it installed, so files of schemas may create it IF NOT EXISTS.  It stays available, and is never installed."""
+PG_CRON = Extension(
+    _OPTIONAL_FROM + 40,
+    "pg_cron",
+    "1.6",
+    "Job scheduler for PostgreSQL",
+    is_trusted=False,
+    is_relocatable=False,
+    since=6,
+    schema="cron",
+    public_rights=(
+        ("job", Right.SELECT | Right.INSERT | Right.UPDATE | Right.DELETE),
+        ("job_run_details", Right.SELECT | Right.DELETE),
+        ("jobid_seq", Right.SELECT | Right.USAGE),
+        ("runid_seq", Right.SELECT),
+    ),
+)
+CRON_LAUNCHES, CRON_ZONE = "cron.launch_active_jobs", "cron.timezone"
+"""Its settings.  Only the values of the database count."""
 _ALL = (
     SYSTEM_EXTENSION,
+    PG_CRON,
     _language(_OPTIONAL_FROM, "plpython3u", "PL/Python3U untrusted procedural language"),
     _language(_OPTIONAL_FROM + 1, "plpyarrow", "Python over Arrow arrays, an untrusted procedural language"),
     Extension(

@@ -23,6 +23,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.extensions import PG_CRON, fixed_extension
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, named_types_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -68,6 +69,8 @@ def check_changes(editor: CatalogEditor, session: SessionState) -> None:
     for key, (old, new) in list(editor.changes.items()):
         if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
             check_partition_change(old, new, editor)
+        if isinstance(new, TableDescriptor | SchemaDescriptor):
+            _check_cron_member(old, new, editor.catalog)
         if isinstance(old or new, RoleDescriptor) or key in editor.excused:
             continue
         if old is not None:
@@ -76,6 +79,18 @@ def check_changes(editor: CatalogEditor, session: SessionState) -> None:
             _check_new(new, access, editor)
             editor.changes[key] = (None, _owned(new, _owner_of_its_table(new, editor) or access.role, editor.catalog))
     check_dependencies(editor, access)
+
+
+def _check_cron_member(old: AnyDescriptor | None, new: TableDescriptor | SchemaDescriptor, catalog: Catalog) -> None:
+    """Refuse changes that would let the scheduler, which uses the tables of pg_cron by name and as root, run a user's code."""
+    if (extension := fixed_extension(catalog, new.database_id, PG_CRON)) is None:
+        return
+    final = decode_target(new.pending[-1].target) if isinstance(new, TableDescriptor) and new.pending else new
+    if isinstance(final, TableDescriptor) and any(key.parent_id in extension.member_ids for key in final.foreign_keys):
+        raise FeatureNotSupportedError("a foreign key cannot refer to a table of extension pg_cron")
+    fixed = ("name", "schema_id", "owner_id", "triggers") if key_of(new)[1] in extension.member_ids else ()
+    if any(getattr(old, name, None) != getattr(final, name, None) for name in fixed):
+        raise FeatureNotSupportedError("the names, owners and triggers of the objects of extension pg_cron cannot be changed")
 
 
 def _owner_of_its_table(new: AnyDescriptor, editor: CatalogEditor) -> RoleDescriptor | None:

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 
 from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
 from dsdb.sql.bind.definitions.views import tables_grouped_by_key
+from dsdb.sql.catalog.code.extensions import PG_CRON, fixed_extension
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, table_rule_oid, type_oid
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -53,7 +54,9 @@ def dependency_rows(view: CatalogView) -> Rows:
     """Yield pg_depend."""
     extensions = view.extensions if view.lists_non_relations else []
     found = [(Address(*member), each.address, "e") for each in extensions for member in members_of(each.extension)]
+    cron = fixed_extension(view.catalog, view.database_id, PG_CRON)
     for each, own in _shown_objects(view):
+        found += [(own, Address("pg_extension", PG_CRON.oid), "e")] if cron is not None and each.object_id in cron.member_ids else []
         found += [(own, needed, deptype) for needed, deptype in _needs(view, each)]
         found += _of_postgres(view, each, own)
     for dependent, needed, kind in dict.fromkeys(found):

@@ -6,7 +6,7 @@ import zoneinfo
 from collections.abc import Iterator
 
 from dsdb.sql.catalog.code.collations import CollationDescriptor
-from dsdb.sql.catalog.code.extensions import EXTENSIONS, FORMER_EXTENSION, SYSTEM_EXTENSION, Extension
+from dsdb.sql.catalog.code.extensions import EXTENSIONS, FORMER_EXTENSION, SYSTEM_EXTENSION, Extension, ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid, schema_oid
@@ -15,6 +15,7 @@ from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, users_tablespaces
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
+from dsdb.sql.ddl.core.objects import CatalogObject
 from dsdb.sql.pg_catalog.catalog_view import PG_CATALOG_OID, SCHEMA_OIDS, UTF8, CatalogView, Fields, Rows, Wanted
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
 from dsdb.sql.pg_catalog.postgres.search_rows import TEMPLATE_OIDS
@@ -61,11 +62,22 @@ def namespace_rows(view: CatalogView) -> Rows:
 
 
 def initial_privilege_rows(view: CatalogView) -> Rows:
-    """Yield pg_init_privs: the rights on the schemas of a new database.  pg_dump writes only those that differ."""
+    """Yield pg_init_privs: the rights on the schemas of a new database, and on members of extensions.  pg_dump writes others."""
     public = {PUBLIC_OID: DATABASE_OWNER.role_id} if view.database.has_public else {}
     for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | public).items():
         place: Fields = {"objoid": oid, "classoid": CATALOG_TABLES["pg_namespace"].table_id}
         yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": access_list(view, "n", owner_id, _USAGE)}
+    for each in view.members(ExtensionDescriptor):
+        for relation in _relations_of(each, view):
+            grants = [
+                Grant(role_id=PUBLIC_ID, rights=rights) for name, rights in EXTENSIONS[each.name].public_rights if name == relation.name
+            ]
+            place = {"objoid": object_oid(relation.object_id), "classoid": CATALOG_TABLES["pg_class"].table_id}
+            yield place | {"privtype": "e", "initprivs": access_list(view, "r" if relation.noun == "table" else "s", ROOT_ID, grants)}
+
+
+def _relations_of(extension: ExtensionDescriptor, view: CatalogView) -> list[CatalogObject]:
+    return [each for each in map(view.object, extension.member_ids) if each is not None and each.LISTED_IN == "pg_class"]
 
 
 def database_rows(view: CatalogView) -> Rows:
@@ -225,7 +237,9 @@ def extension_rows(view: CatalogView) -> Rows:
         version = view.postgres.extension_versions.get(each.name, each.extension.version)
         names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": version}
         place: Fields = {"extowner": role_oid(each.desc.owner_id), "extnamespace": view.extension_schema_oid(each.name)}
-        yield names | place | {"extrelocatable": each.extension.is_relocatable}
+        dumped = tuple([object_oid(relation.object_id) for relation in _relations_of(each.desc, view)])
+        rows: Fields = {"extconfig": dumped, "extcondition": ("",) * len(dumped)} if dumped else {}
+        yield names | place | rows | {"extrelocatable": each.extension.is_relocatable}
 
 
 def available_extension_rows(view: CatalogView) -> Rows:

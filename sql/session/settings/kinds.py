@@ -223,6 +223,8 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "client_encoding": Setting("UTF8", "Encoding of text between client and node.", read=client_encoding),
     "client_min_messages": Setting("notice", "Least severity of messages to the client.", "enum", words=SEVERITIES),
+    "cron.launch_active_jobs": _bool("on", "Whether scheduled SQL runs. Set it for the database; a copy of one needs that."),
+    "cron.timezone": Setting("GMT", "Time zone of the schedules of pg_cron. Set it for the database.", read=_zone_name),
     "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=read_date_style),
     "default_table_access_method": _only("heap", "How tables are stored."),
     "default_tablespace": Setting("", "The tablespace that new tables and indexes are listed in. It has no other effect."),

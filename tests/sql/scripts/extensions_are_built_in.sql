@@ -88,7 +88,7 @@ ALTER EXTENSION
 CREATE EXTENSION postgis;
 ---
 0A000 extension "postgis" is not available
-hint: dsdb has bloom, btree_gin, btree_gist, citext, fuzzystrmatch, hstore, intarray, ltree, pg_stat_statements, pg_trgm, pgcrypto, plpyarrow, plpython3u, tablefunc, unaccent, uuid-ossp, vector.
+hint: dsdb has bloom, btree_gin, btree_gist, citext, fuzzystrmatch, hstore, intarray, ltree, pg_cron, pg_stat_statements, pg_trgm, pgcrypto, plpyarrow, plpython3u, tablefunc, unaccent, uuid-ossp, vector.
 
 CREATE EXTENSION pgcrypto SCHEMA missing;
 ---

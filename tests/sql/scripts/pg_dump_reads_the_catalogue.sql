@@ -183,7 +183,7 @@ DROP EXTENSION plpgsql;
 CREATE EXTENSION IF NOT EXISTS postgis;
 ---
 0A000 extension "postgis" is not available
-hint: dsdb has bloom, btree_gin, btree_gist, citext, fuzzystrmatch, hstore, intarray, ltree, pg_stat_statements, pg_trgm, pgcrypto, plpyarrow, plpython3u, tablefunc, unaccent, uuid-ossp, vector.
+hint: dsdb has bloom, btree_gin, btree_gist, citext, fuzzystrmatch, hstore, intarray, ltree, pg_cron, pg_stat_statements, pg_trgm, pgcrypto, plpyarrow, plpython3u, tablefunc, unaccent, uuid-ossp, vector.
 
 # PostgreSQL prints joins in parentheses, also those that begin with VALUES.
 

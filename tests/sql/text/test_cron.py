@@ -5,7 +5,8 @@ from datetime import UTC, datetime
 import pytest
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.text.cron import read_cron
+from dsdb.sql.text.cron import is_job_schedule, next_run_ms, read_cron
+from dsdb.sql.types.times.time_zone import named_zone
 
 
 @pytest.mark.parametrize(
@@ -22,7 +23,7 @@ from dsdb.sql.text.cron import read_cron
         ("0 0 13 * 5", "2026-12-25 00:00"),
         ("0 0 1-7 * */2", "2027-01-02 00:00"),
         ("0 0 29 2 *", "2028-02-29 00:00"),
-        *[(text, None) for text in ("0 0 30 2 *", "61 * * * *", "* * * *", "*/0 * * * *", "@never", "")],
+        *[(text, None) for text in ("0 0 30 2 *", "61 * * * *", "* * * *", "*/0 * * * *", "@never", "0 0 $ * *", "")],
     ],
 )
 def test_the_next_time_is_as_in_cron(text: str, time: str | None) -> None:
@@ -32,3 +33,19 @@ def test_the_next_time_is_as_in_cron(text: str, time: str | None) -> None:
     else:
         found = read_cron(text).after(datetime(2026, 12, 21, 21, 50, 30, tzinfo=UTC))
         assert f"{found:%Y-%m-%d %H:%M}" == time
+
+
+@pytest.mark.parametrize(
+    ("text", "times"),
+    [
+        ("0 12 $ * *", ["01-31 11:00", "02-28 11:00", "03-31 10:00"]),
+        ("30 2 * * *", ["03-27 01:30", "03-28 01:30", "03-29 00:30"]),
+        ("30 2 * * *", ["10-30 00:30", "10-31 01:30", "11-01 01:30"]),
+        ("30 * * * *", ["10-30 23:30", "10-31 00:30", "10-31 01:30", "10-31 02:30"]),
+        ("45 seconds", ["01-01 00:00", "01-01 00:00:45", "01-01 00:01:30"]),
+    ],
+)
+def test_jobs_follow_the_clocks_of_their_zone(text: str, times: list[str]) -> None:
+    moments = [round(datetime.fromisoformat(f"2027-{time}+00:00").timestamp() * 1000) for time in times]
+    assert [next_run_ms(text, named_zone("Europe/Berlin"), each, each + 700) for each in moments[:-1]] == moments[1:]
+    assert is_job_schedule(text)

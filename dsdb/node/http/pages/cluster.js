@@ -1,6 +1,6 @@
 // Nodes; jobs and events.
 
-import { QueryError, bar, bytes, card, fill, h, many, number, pill, rows, table, time } from "./page.js";
+import { QueryError, bar, bytes, card, database, databaseChoice, fill, h, many, milliseconds, number, pill, rows, table, time } from "./page.js";
 
 const figure = (title, value, note) => h("div", { class: "figure" }, h("span", { class: "soft" }, title), h("b", {}, value), note && h("span", { class: "soft" }, note));
 
@@ -63,11 +63,33 @@ export function nodesPage(place) {
   };
 }
 
+const HAS_CRON = "SELECT 1 FROM pg_extension e, pg_namespace n WHERE extname = 'pg_cron' AND nspname = 'cron' AND has_schema_privilege(n.oid, 'USAGE')";
+const CRON_RUNS = `SELECT r.*, j.jobname, j.schedule, 1000 * extract(epoch FROM end_time - start_time)::float8 AS ms
+  FROM (SELECT * FROM cron.job_run_details ORDER BY runid DESC LIMIT 50) r LEFT JOIN cron.job j USING (jobid) ORDER BY runid DESC`;
+
+async function scheduledRuns(kinds) {
+  const options = { database: database() };
+  return table((await rows(HAS_CRON, options)).length ? await rows(CRON_RUNS, options) : [], [
+    ["Job", (row) => [h("b", {}, row.jobname ?? row.jobid), h("div", { class: "soft" }, row.schedule)]],
+    ["Command", (row) => [row.command?.slice(0, 300), h("div", { class: "soft" }, row.return_message)]],
+    ["User", (row) => row.username],
+    ["State", (row) => pill(row.status, kinds[row.status] ?? "")],
+    ["Time", (row) => milliseconds(row.ms), true],
+    ["Began", (row) => row.start_time && time(row.start_time)],
+  ], { empty: "This database has no runs of pg_cron that you may see." });
+}
+
 export function jobsPage(place) {
-  const [jobs, events] = [h("div"), h("div")];
-  place.append(h("h1", {}, "Jobs & events"), card("Jobs", "schema changes, imports, moves of replicas, failed tasks", jobs), card("Events", "newest first", events));
+  const [jobs, runs, choice, events] = [h("div"), h("div"), h("span"), h("div")];
+  place.append(h("h1", {}, "Jobs & events"), card("Jobs", "schema changes, imports, moves of replicas, failed tasks", jobs),
+    card("Scheduled SQL", choice, runs), card("Events", "newest first", events));
   const kinds = { failed: "bad", unknown: "bad", interrupted: "warn", succeeded: "good", cancelled: "warn" };
+  const showRuns = () => fill(runs, async () => {
+    if (!choice.hasChildNodes()) choice.replaceChildren(await databaseChoice(showRuns));
+    return scheduledRuns(kinds);
+  });
   return () => Promise.all([
+    showRuns(),
     fill(jobs, async () => table(await rows("SELECT * FROM system.jobs ORDER BY ended_at DESC NULLS FIRST, started_at DESC LIMIT 200"), [
       ["Job", (row) => [h("b", {}, row.kind), row.job_id != null && h("span", { class: "soft" }, ` ${row.job_id}`)]],
       ["What", (row) => [row.what, row.why && h("div", { class: "soft" }, row.why)]],
