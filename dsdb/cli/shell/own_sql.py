@@ -220,6 +220,7 @@ OWN_FUNCTIONS = {
         "Return each row that differs between two times, once. The arguments and columns are those of `changes`.",
         "sql/past.md",
     ),
+    "dsdb_is_schedule": Entry("dsdb_is_schedule(text) → boolean", "Tell whether `pg_cron` accepts a schedule.", "sql/scheduled.md"),
     "dsdb_leaseholder": Entry(
         "dsdb_leaseholder('table' [, value, …]) → one row: node_id, host, port, locality",
         "Name the node that serves the rows whose primary key begins with the values. The rows need not exist. Each value is cast to "
