@@ -14,7 +14,6 @@ from dsdb.sql.replication.slots import SLOT_FUNCTIONS
 from dsdb.sql.session.commands.notifications import notify
 from dsdb.sql.session.commands.sequences import column_number, current_value, last_value, next_value, sequence_data, set_value, stored_value
 from dsdb.sql.session.commands.settings import change_setting
-from dsdb.sql.session.commands.transaction_ids import current_snapshot
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.session.state.speculation import Effect, effect_of_function
@@ -28,6 +27,7 @@ with deferrable_imports():
     from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
     from dsdb.sql.session.commands.exported_snapshots import export_snapshot
     from dsdb.sql.session.commands.row_versions import new_row_version, old_row_version, row_version, version_age
+    from dsdb.sql.session.commands.transaction_ids import current_snapshot
 
 _END_POLL_S = 0.05
 """Time between two checks whether a session has ended."""

@@ -24,10 +24,13 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from dsdb.errors import DataError
-from dsdb.files.unique_names import unique_names
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import DAY_MICROSECONDS
+
+with deferrable_imports():
+    from dsdb.files.unique_names import unique_names
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -12,9 +12,9 @@ Not here: variances and regressions (`statistics`).
 import operator
 from functools import partial
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import NthValueError
 from dsdb.sql.functions import decimals, folds
-from dsdb.sql.functions.aggregates.ordered_sets import fold_percentile
 from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
@@ -23,6 +23,9 @@ from dsdb.sql.types.builtin.times import DUCKDB_CLOCK, DUCKDB_MONTHS
 from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import BIGINT, INTERVAL
 from dsdb.storage.datum import INT64_MAX
+
+with deferrable_imports():
+    from dsdb.sql.functions.aggregates.ordered_sets import fold_percentile
 
 
 def _aggregate(signature: str, duckdb: object, **fields: object) -> None:

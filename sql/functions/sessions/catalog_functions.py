@@ -16,11 +16,14 @@ from functools import lru_cache
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.rows.duckdb_calls import Maker, duckdb_rule, strict_maker
-from dsdb.sql.types.named_objects import object_conversion
 from dsdb.sql.types.sql_type import Conversion, SqlType
+
+with deferrable_imports():
+    from dsdb.sql.types.named_objects import object_conversion
 
 
 class CatalogReader(Protocol):
