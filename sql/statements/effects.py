@@ -84,7 +84,7 @@ async def _read_sequence(execution: Execution, named: int | str | None = None) -
     return last_value(execution) if named is None else current_value(execution, named)
 
 
-_OF_SEQUENCES: dict[str, Callable[..., Awaitable[int | None]]] = {
+_OF_SEQUENCES: dict[str, Callable[..., Awaitable[int | str | None]]] = {
     "nextval": next_value,
     "setval": set_value,
     "pg_sequence_last_value": stored_value,

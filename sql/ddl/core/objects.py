@@ -313,8 +313,9 @@ class MemberObject(DescribedObject[MemberT]):
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List the members of the kind."""
-        members: Sequence[Any] = place.catalog.members_of_kind(place.database.database_id, cls.DESCRIPTOR.KIND)
-        return [cls(place, each) for each in members if type(each) is cls.DESCRIPTOR]
+        members = place.catalog.members_of_kind(place.database.database_id, cls.DESCRIPTOR.KIND)
+        own: list[Any] = [each for each in members if type(each) is cls.DESCRIPTOR]
+        return [cls(place, each) for each in own]
 
     def needs(self) -> Iterator[Dependency]:
         """Yield its schema, its types, and all that its texts name."""
