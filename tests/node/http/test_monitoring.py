@@ -45,8 +45,10 @@ def test_counts_progress_and_limits_cover_all_nodes() -> None:
             await values(client, "ROLLBACK")
         assert await values(one, "SELECT deadlocks FROM pg_stat_database WHERE datname = 'defaultdb'") == ["1"]
 
-        for name in STATISTICS_VIEWS:
-            assert not [each for each in await values(two, f"SELECT * FROM {name.split()[0]}") if each.startswith("E ")], name
+        for version, absent in ((18, "-"), (15, "+")):
+            await values(two, f"SET postgres_version = {version}")
+            for name in [each.split()[0].lstrip("+-") for each in STATISTICS_VIEWS if not each.startswith(absent)]:
+                assert not [each for each in await values(two, f"SELECT * FROM {name}") if each.startswith("E ")], name
         await values(two, "SELECT pg_stat_reset()")
         assert await values(one, "SELECT n_tup_ins FROM pg_stat_user_tables") == ["0"]
 
