@@ -204,6 +204,10 @@ async def add_own_sequences(new: TableDefinition, editor: CatalogEditor, table_i
 def create_sequence_text(sequence: SequenceDescriptor, catalog: Catalog) -> str:
     """Return the CREATE statement for an equal sequence without an owner."""
     kind = "UNLOGGED SEQUENCE" if sequence.is_unlogged else "SEQUENCE"
+    type_ = type_of_sequence(catalog, sequence)
+    # ALTER SEQUENCE can give the sequence of a serial column bounds beyond that column's type.
+    if max(sequence.maximum, ~sequence.minimum).bit_length() < 8 * type_.definition.width:
+        sequence = _replace(sequence, data_type=str(type_))
     return f"CREATE {kind} {relation_name(sequence, catalog)} {options_text(sequence)}".rstrip()
 
 

@@ -1,5 +1,5 @@
 -- Constraints of PostgreSQL 18 that dumps must keep.  One statement a line.
-CREATE TABLE t (id int PRIMARY KEY, a int CONSTRAINT given NOT NULL NO INHERIT, b int, c int CHECK (c < 0) NOT ENFORCED, d int REFERENCES t NOT ENFORCED)
+CREATE TABLE t (id serial PRIMARY KEY, a int CONSTRAINT given NOT NULL NO INHERIT, b int, c int CHECK (c < 0) NOT ENFORCED, d int REFERENCES t NOT ENFORCED)
 INSERT INTO t SELECT n, n, nullif(n, 7), n, -n FROM generate_series(1, 1500) n
 ALTER TABLE t RENAME TO u
 ALTER TABLE u ADD NOT NULL b NOT VALID
