@@ -42,6 +42,7 @@ _SCALARS = {
 }
 _AGGREGATES = {
     "(each) -> float8": "product skewness kurtosis kurtosis_pop entropy sem fsum favg",
+    "(each, each) -> float8": "regr_sxx regr_syy regr_sxy",
     "(each) -> int8": "approx_count_distinct count_distinct",
     "(each) -> text": "histogram avg_text",
     "(any) -> any": "mad mode avg fill first_value last_value",
