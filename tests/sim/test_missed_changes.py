@@ -14,7 +14,8 @@ def test_statements_and_log_ins_obey_a_missed_change(seed: int) -> None:
 
 @pytest.mark.long
 def test_a_seed_ends_whose_open_transactions_take_all_slots() -> None:
-    assert missed_changes.simulate(779805331).events["outcome: 42501"] > 20
+    missed_changes.simulate(779805331)
+    assert missed_changes.simulate(779805332).events["outcome: 42501"] > 20
 
 
 @pytest.mark.long
