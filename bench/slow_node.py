@@ -41,17 +41,25 @@ FAULTS = {
 }
 
 
-def slow_down(node: NodeProcess, shim: Shim, fault: Fault, seconds: float) -> None:
-    """Keep a node slow for some time."""
-    until, shim.numbers[4] = time.monotonic() + seconds, round(1e6 * fault.sync_s)
-    while fault.period_s and time.monotonic() < until:
+def throttle(node: NodeProcess, period_s: float, seconds: float) -> None:
+    """For some time, let a node run only for an eighth of each period."""
+    until = time.monotonic() + seconds
+    while time.monotonic() < until:
         try:
             node.send_signal(signal.SIGSTOP)
-            time.sleep(fault.period_s * 7 / 8)
+            time.sleep(period_s * 7 / 8)
         finally:
             node.send_signal(signal.SIGCONT)
-        time.sleep(fault.period_s / 8)
-    time.sleep(max(until - time.monotonic(), 0))
+        time.sleep(period_s / 8)
+
+
+def slow_down(node: NodeProcess, shim: Shim, fault: Fault, seconds: float) -> None:
+    """Keep a node slow for some time."""
+    shim.numbers[4] = round(1e6 * fault.sync_s)
+    if fault.period_s:
+        throttle(node, fault.period_s, seconds)
+    else:
+        time.sleep(seconds)
     shim.numbers[4] = 0
 
 

@@ -1,4 +1,4 @@
-"""`make soak`: six nodes with TLS do all kinds of work (`soak_clients`) for hours, under the faults of `chaos`, one at a time.
+"""`make soak`: six nodes with TLS do all kinds of work (`soak_clients`) for hours, under one fault at a time (KINDS).
 
     released nodes ─▶ one after the other is new ─▶ version raised, PostgreSQL subscribes ─▶ third quarter ─▶ last quarter ─▶ checks
 
@@ -22,13 +22,14 @@ import threading
 import time
 import traceback
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
 import click
 import psycopg
 
+from bench.slow_node import throttle
 from bench.table import check_out
 from dsdb.storage import formats
 from tests.differential.postgres import PostgresServer, find_programs
@@ -43,8 +44,10 @@ RELEASE = RELEASES[-1]
 NODES, SURVIVORS = 6, 3
 OPTIONS = ("--cache", "32")
 """So that the column cache is full before the second half.  Other caches fill slowly, and GROWTH_MAX leaves room for that."""
-KINDS = ("kill", "pause", "isolate", "one-way cut", "disk full")
+KINDS = ("kill", "pause", "isolate", "one-way cut", "disk full", "slow node", "overload")
 FAULT_S = (1.0, 4.0, 12.0)
+ONSET_S = 10.0
+"""Slowness and overload last so much longer, since the cluster reacts to them only after some seconds."""
 SAMPLE_S = 2.0
 LEVEL_FROM_S = 3600.0
 """In a shorter run the caches still fill, so growth is only reported."""
@@ -83,6 +86,7 @@ class Soak(Chaos):
         self.began = time.monotonic()
         for step in (work.tpcc, work.tpcc, work.jobs, work.jobs):
             work.start(step, self.conninfo, 0.5)
+        work.start(work.documents, self.conninfo, 1.0)
         work.start(work.backups, self.conninfo, 8 * rest_s)
         work.start(work.rounds, lambda: self.conninfo(range(SURVIVORS)), 3 * rest_s)
         work.start(work.migrations, self.conninfo, 4 * rest_s)
@@ -115,6 +119,12 @@ class Soak(Chaos):
             if ended := [node.node_id for node in self.nodes if not node.is_running]:
                 raise RuntimeError(f"nodes {ended} have ended by themselves")
         time.sleep(max(until - time.monotonic(), 0))
+
+    def _acts(self) -> dict[str, Callable[[Sequence[int], float], None]]:
+        return super()._acts() | {
+            "slow node": lambda victims, for_s: throttle(self.nodes[victims[0]], self.chance.choice((0.02, 0.4)), ONSET_S + for_s),
+            "overload": lambda victims, for_s: self.work.overload(self.conninfo(victims), ONSET_S + for_s, PATIENCE_S),
+        }
 
     def _upgrade(self, at: int) -> None:
         wait_until(lambda: not self.cluster.command("node", "upgrade-check", self.cluster.url, patience_s=60).code, "upgrade-check")

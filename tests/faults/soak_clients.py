@@ -1,9 +1,10 @@
 """The paced work of a soak, and the checks of its data.
 
-Each transaction of TPC-C and of the queue also writes its number into the table `ledger`, which the migrations change meanwhile.
+Each transaction also writes its number into the table `ledger`, which the migrations change meanwhile.
 Clients go on after the errors that faults cause.  Any other error is a fault of dsdb.
 """
 
+import hashlib
 import itertools
 import random
 import shutil
@@ -24,17 +25,28 @@ TPCC = tpcc(warehouses=2)
 BACKLOG = 50
 """Jobs that wait at any time."""
 TAKE = "SELECT id FROM jobs WHERE state = 'ready' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED"
+DOCUMENTS, DOCUMENT_BYTES = 500, {2_000: 70, 20_000: 25, 200_000: 4.5, 2_000_000: 0.5}
+"""The number of wide rows, and their sizes with weights."""
+REVISE = """INSERT INTO documents VALUES ($1, 1, $2, $3) ON CONFLICT (id)
+    DO UPDATE SET revision = documents.revision + 1, digest = excluded.digest, body = excluded.body RETURNING revision"""
+CROWD = 100
+"""Clients that overload a node."""
 OWN_TABLES = (
     "CREATE TABLE jobs (id bigserial PRIMARY KEY, state text NOT NULL DEFAULT 'ready', payload text)",
     "CREATE INDEX ON jobs (id) WHERE state = 'ready'",
     "CREATE TABLE ledger (n bigint PRIMARY KEY)",
     "CREATE TABLE job_log (id bigint, is_done bool, PRIMARY KEY (id, is_done))",
+    "CREATE TABLE documents (id uuid PRIMARY KEY, revision int NOT NULL, digest text NOT NULL UNIQUE, body text NOT NULL)",
+    "CREATE TABLE revisions (id uuid, revision int, PRIMARY KEY (id, revision))",
 )
 COLUMNS = {text.split()[2]: "*" for text in (*TABLES, *OWN_TABLES) if text.startswith("CREATE TABLE")} | {"ledger": "n"}
 """Table → its published columns."""
 CHECKS = TPCC.checks | {
     "a job either waits or is done": """SELECT id FROM (SELECT id, CASE WHEN is_done THEN -1 ELSE 1 END AS step FROM job_log
-        UNION ALL SELECT id, -1 FROM jobs) AS steps GROUP BY id HAVING sum(step) <> 0"""
+        UNION ALL SELECT id, -1 FROM jobs) AS steps GROUP BY id HAVING sum(step) <> 0""",
+    "a document is whole and has its last revision": """SELECT id FROM documents
+        FULL JOIN (SELECT id, count(*) AS logged FROM revisions GROUP BY id) AS log USING (id)
+        WHERE revision IS DISTINCT FROM logged OR md5(body) <> digest""",
 }
 MIGRATION = (
     "ALTER TABLE ledger DROP COLUMN IF EXISTS extra",
@@ -43,8 +55,8 @@ MIGRATION = (
     "CREATE INDEX ON ledger (extra)",
     "BEGIN; ALTER TABLE ledger ADD CHECK (extra > 0); UPDATE ledger SET extra = 2 WHERE n % 100 = 0; COMMIT",
 )
-EXPECTED = ("08", "40", "53100", "55006", "57")
-"""Beginnings of the SQLSTATEs that faults and conflicts cause."""
+EXPECTED = ("08", "40", "53000", "53100", "55006", "57")
+"""Beginnings of the SQLSTATEs that faults, overload and conflicts cause."""
 SESSIONS, TEMPORARY_EVERY = 20, 4
 """Sessions of a round, and how often one has a temporary table."""
 
@@ -72,6 +84,22 @@ def queue(_: random.Random) -> Transaction:
     yield COMMIT
 
 
+def revise(chance: random.Random) -> Transaction:
+    """Read a wide row with a random key, and replace it."""
+    key, [size] = _md5(str(chance.randrange(DOCUMENTS))), chance.choices(list(DOCUMENT_BYTES), list(DOCUMENT_BYTES.values()))
+    yield BEGIN
+    for digest, body in (yield "SELECT digest, body FROM documents WHERE id = $1", key):
+        assert _md5(body) == digest, f"document {key} is damaged"
+    body = chance.randbytes(size // 2).hex()
+    [[revision]] = yield REVISE, key, _md5(body), body
+    yield "INSERT INTO revisions VALUES ($1, $2)", key, int(revision)
+    yield COMMIT
+
+
+def _md5(text: str) -> str:
+    return hashlib.md5(text.encode()).hexdigest()
+
+
 class Clients:
     """Threads that repeat steps, and what they have been told."""
 
@@ -92,35 +120,53 @@ class Clients:
 
     def start(self, step: Callable[[Connection], None], conninfo: Callable[[], str], pause_s: float) -> None:
         """Repeat a step in a new thread.  It keeps its session until an error."""
-        self.steps[step.__name__] += 0
-        self._threads.append(threading.Thread(target=self._repeat, args=(step, conninfo, pause_s), name=step.__name__, daemon=True))
-        self._threads[-1].start()
+        self._threads.append(self._spawn(step, conninfo, pause_s, self._stop))
+
+    def overload(self, conninfo: str, seconds: float, patience_s: float) -> None:
+        """Let a crowd write wide rows without a pause.  Each of its clients must get an answer."""
+        stop = threading.Event()
+        crowd = [self._spawn(self.documents, lambda: conninfo, 0, stop) for _ in range(CROWD)]
+        time.sleep(seconds)
+        stop.set()
+        self._join(crowd, patience_s)
 
     def stop(self, patience_s: float) -> None:
         """Let the threads finish their steps."""
         self._stop.set()
+        self._join(self._threads, patience_s)
+
+    def _spawn(self, step: Callable[[Connection], None], *arguments: object) -> threading.Thread:
+        self.steps[step.__name__] += 0
+        thread = threading.Thread(target=self._repeat, args=(step, *arguments), name=step.__name__, daemon=True)
+        thread.start()
+        return thread
+
+    def _join(self, threads: list[threading.Thread], patience_s: float) -> None:
         deadline = time.monotonic() + patience_s
-        for thread in self._threads:
+        for thread in threads:
             thread.join(max(deadline - time.monotonic(), 0))
             if thread.is_alive():
                 self.faults[f"{thread.name}: no answer"] += 1
 
-    def _repeat(self, step: Callable[[Connection], None], conninfo: Callable[[], str], pause_s: float) -> None:
-        while not self._stop.wait(min(pause_s, 5)):
+    def _repeat(self, step: Callable[[Connection], None], conninfo: Callable[[], str], pause_s: float, stop: threading.Event) -> None:
+        while not stop.wait(min(pause_s, 5)):
             version = ""
             try:
                 with psycopg.connect(conninfo(), autocommit=True, prepare_threshold=None) as connection:
                     [(version,)] = connection.execute("SELECT version()")
                     connection.execute(POSTGRES_MODE)
-                    while not self._stop.is_set():
+                    while not stop.is_set():
                         step(connection)
                         self.steps[step.__name__] += 1
-                        self._stop.wait(pause_s)
+                        stop.wait(pause_s)
             except Exception as error:  # the root of a thread: the run reports it
                 if isinstance(error, psycopg.OperationalError) and (error.sqlstate or "08").startswith(EXPECTED):
                     self.errors[error.sqlstate or "connection"] += 1
                 else:
-                    self.faults[f"{step.__name__} at {version}: {error!r}"] += 1
+                    fault = f"{step.__name__} at {version}: {error!r}"
+                    if fault not in self.faults:
+                        print(time.strftime("%T"), fault, flush=True)  # the run may last for hours yet
+                    self.faults[fault] += 1
 
     def tpcc(self, connection: Connection) -> None:
         """Run a transaction of TPC-C."""
@@ -129,6 +175,10 @@ class Clients:
     def jobs(self, connection: Connection) -> None:
         """Run a transaction of the queue."""
         self._transact(connection, queue)
+
+    def documents(self, connection: Connection) -> None:
+        """Run a transaction on a wide row."""
+        self._transact(connection, revise)
 
     def _transact(self, connection: Connection, kind: Callable[[random.Random], Transaction]) -> None:
         began, work = time.monotonic(), kind(self._chance)
