@@ -3,7 +3,7 @@
     `LoadMonitor.split_candidates` ─▶ `find_split_key` ─▶ split, as ALTER TABLE … SPLIT AT does ─▶ event ─▶ balance leases and replicas
 
 The leaseholder does this itself, because it knows sizes, loads and keys, and needs no coordinator.  A new leaseholder measures anew
-(docs/decisions/cluster.md).
+(`dsdb.store.load.key_sample`).
 
 Invariants:
 - A node has at most SPLITS_MAX splits under way, and at most one per range.

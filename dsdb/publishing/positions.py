@@ -9,6 +9,10 @@ The oracle leaves room for a small transaction below each timestamp, and a large
 room, because an older node has committed it, or because it has scanned a table.  Its positions then lie among those of earlier
 transactions, as those of concurrent transactions do in PostgreSQL.
 
+Each timestamp is the last of 256.  If the cluster has a publication, the gateway chooses the timestamps of a commit with more than 120
+writes.  A serializable one is still tried at read_ts first if it has read long spans, or keys that have changed since, because a refresh
+could fail it.
+
 Invariants:
 - Positions rise within a transaction, and follow from its timestamp and size alone.  So every replay at every node gives the same ones.
 - No change has the position at which another transaction ends or a slot begins, also without room.  A consumer would take it for its own.

@@ -7,6 +7,7 @@ A draft is immutable, so ROLLBACK TO SAVEPOINT only restores the draft of that m
 Invariants:
 - COMMIT fails if another transaction has changed a descriptor that the draft replaces, or taken a name that it needs.
 - Ids that a draft has taken are not reused, even if the transaction rolls back.
+- If only dsdb's own work has ended a COMMIT, it is repeated as a new attempt with the same reads and writes.
 
 Not here: publishing a draft (`leases`), and DDL statements (`sql.ddl`).
 """

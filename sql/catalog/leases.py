@@ -10,6 +10,10 @@ later ones must fail even at nodes that still use the old version.  The same is 
 both versions at a time (`compatibility`).  So it first has a *schema barrier* keep all others from the table.  Usually the nodes promise
 that, which costs one message each.  If one of them cannot be asked, or the barrier must last, it is stored, in a version of its own.
 
+A changer that fails commits an empty version.  Before it asks for promises, it waits for the leases of nodes to which it has no connection,
+so that readers do not wait with it.  Barriers are also stored if the transaction has flushed, if they cover more than 256 tables, or if its
+last try at the commit took two seconds.
+
 Invariants:
 - At most two adjacent versions are in use in the cluster: V+1 is published only when no node uses one before V.  An empty version, which
   only ends promises, counts as the one before it, and need not wait.

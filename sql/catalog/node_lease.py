@@ -14,6 +14,7 @@ Invariants:
 - A promise is not stored.  It lasts until the node has a later version of the catalogue, whoever has made that (rule 54).
 - A lease has expired when the oracle has issued a later timestamp, and its node has stopped trusting it (`lease_trust`).
 - An idle node lets its lease expire, and writes nothing.  A node that stops removes it, once no statement can use it.
+- A node puts off its renewals for two seconds after a promise.  If that still stands then, the node commits an empty version.
 
 Not here: changing the catalogue (`leases`), and how running statements move on to a version that does not concern them
 (`session.context.catalog_moves`).

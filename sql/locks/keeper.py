@@ -11,6 +11,7 @@ Invariants:
 - Sessions hold their locks for at most HOLD_S after a renewal began.  Then they are ended, before any other node revokes the lease.
 - The only node of a cluster keeps its locks over any pause, because no node revokes the lease that it uses itself.
 - A node without claims has no lease, and does nothing.
+- A node that joins gets replicas only from one that knows it.  So a lone node's sessions end before the new one can revoke their lease.
 
 Not here: the removal of a dead node's claims (`dsdb.jobs.abandoned_locks`).
 """

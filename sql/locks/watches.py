@@ -6,6 +6,9 @@ LOCK TABLE takes explicit locks, and so does a schema change in `postgres` mode.
     statement    note its locks in the session ▸ is the table watched for this mode? ▸ claim, and wait
     a job        no LOCK TABLE for some seconds ▸ remove the watch
 
+A dump or a migration that has met some tables without a watch also publishes watches for the next ones.  A migration leaves out those that
+a node writes often.
+
 Invariants:
 - An explicit claim counts only if its watch was in use on all nodes before it was stored, and still existed afterwards.
 - A watch is removed only by a transaction that has found no explicit claim on its table.

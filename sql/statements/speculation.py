@@ -2,6 +2,10 @@
 
 Invariants:
 - The attempt after a failed one is ordinary, and has the same values of sequences.  The failure does not count as a conflict.
+- An effect, an error, a ROLLBACK, the need for a timestamp, more than 512 reads, a wrong value or a lock ends the attempt.  Code that does
+  not declare its effects counts as having some.
+- nextval() runs only before the first read, but hidden row ids may be drawn at any time.
+- A commit that fails before its check drops the notices.
 
 Not here: the code that such an attempt may run (`dsdb.sql.session.state.speculation`).
 """

@@ -9,6 +9,7 @@ key, or keep the earlier write.
 Invariants:
 - A row replaces only a row of an earlier block intent of its attempt, and only if no savepoint or reader's mark lies between them.
 - A block intent is written even if all its rows are left out, so that a late copy of the request finds it.
+- A block intent whose span was read checks its rows as in rule 37, so an attempt that must fail does so early (rule 61).
 """
 
 from bisect import bisect_right

@@ -5,6 +5,10 @@
                             │        └─ it has ended ◀── a running large transaction wrote the key: give the locks back, and wait for it
                             └─ after wait_s, or as the victim of a deadlock: LockNotAvailable
 
+If a row has a newer version, and a serializable transaction has read only a few keys, all at this node, the leaseholder refreshes them
+itself.  A large statement locks its keys in order, thousands with one request and without reading them.  The leaseholder keeps these
+*packed*, reports their newest version, and does not split its range in front of them.
+
 Invariants:
 - A later commit finds the values that were read, unless the lock is lost.
 - A failed request releases the locks that it took.

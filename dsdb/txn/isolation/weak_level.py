@@ -8,6 +8,8 @@ Invariants:
 - Before the statement's timestamp changes, the keys written so far are noted with the old one.
 - The commit timestamp lies at or above every timestamp at which the transaction has read.
 - A key leaves the checks only by a rollback, or when a flush checks it and writes an intent.
+- A locked read of a row that turns out not to match gives its lock and its check back, unless the transaction has written since.  It is a
+  plain read then.
 """
 
 from collections.abc import Collection, Sequence

@@ -15,6 +15,9 @@ Invariants:
 - A transaction ends only after its locks are released, except KEY SHARE locks of one that has written, and those that its outcome releases.
 - A request that releases the locks of a range names the highest key that it means.  So it fails if a split has taken locks away.
 - Losing a lock, or failing to release it, is harmless.  Commits are checked by refresh, and locks of silent gateways expire.
+- A split passes on only locks whose keys the gateway has noted.
+- Under REPEATABLE READ, a later statement stops waiting for a row as soon as that has a version above the snapshot.  It must fail anyway,
+  and would only cause deadlocks.
 """
 
 import logging

@@ -12,6 +12,7 @@ Invariants:
 - A statement waits before it has any effect.
 - In a transaction block, a change reads no row of a table before it has that table's lock, and holds the lock until all nodes use
   its commit.
+- A change locks the objects and names that it changes, and shares those that it comes to depend on.
 
 Not here: what a commit checks without these locks (`catalog.compatibility`).
 """

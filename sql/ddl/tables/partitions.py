@@ -5,6 +5,8 @@
 Invariants:
 - No write that has used the old set of partitions commits after the change, and the validation has seen all that committed before it.
 - Only ATTACH, a default partition and foreign keys to the table make a change read rows.
+- CHECK constraints prune children by inheritance.  So a descriptor with a CHECK that was dropped fails rule 50 for readers too.
+- A change locks a parent before its partitions, as writers do, so it does not deadlock with a writer through the parent.
 
 Not here: DROP TABLE of a partition (`dsdb.sql.ddl.tables.objects`).
 """

@@ -8,6 +8,8 @@ Invariants:
 - The consumer gets the rows one at a time, and a result only if no nested statement or long loop has run since it was computed.
 - Under READ COMMITTED the calls of volatile functions share one fresh snapshot (rule 47), and run only a few statements in it.
 - A call that waits for its read leaves the session as the calling statement has it.
+- Anything that may wait ends the sharing, and later calls run again: a function with effects, a lock, another nested statement, a volatile
+  function in Python, or a long loop.
 """
 
 from collections.abc import Awaitable, Callable, Sequence

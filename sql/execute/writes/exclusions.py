@@ -9,6 +9,9 @@ Invariants:
   with or without locks.
 - The locks make the second wait for the first, and then see its rows.  Only serializable transactions in `strict` mode take none.
 - A check of few rows reads and locks only what they claim.  One of many rows reads and locks their groups.
+- A check reads at a fresh timestamp, to which a serializable transaction moves its reads if it finds entries.  Only its last search is
+  recorded.
+- A new constraint passes the states of a unique index (rule 50).
 
 Not here: the index, and how it is searched (`dsdb.sql.table.exclusion`).
 """

@@ -6,6 +6,8 @@ Invariants:
 - A row is ignored only if each use of its table in the statement has a condition that rejects it.
 - A condition counts only if it has the same value at the commit: it depends on the row, the parameters and the statement's formats.
 - A row that cannot be decoded, or for which a condition fails, is not ignored.  Nor is an entry of a secondary index.
+- Scans are plain reads if the statement calls a function that reads, if too many rows have changed, if the transaction has flushed no
+  intents, and beyond its first 16 filtered reads.
 """
 
 from collections.abc import Sequence
