@@ -33,6 +33,29 @@ def test_settings(dsdb_database):
     with dsdb_database.connect() as connection:
         assert connection.execute("SHOW transaction_isolation").fetchall() == [("read committed",)]
 """
+ITEMS = """
+import pytest
+import sqlalchemy as sa
+
+@pytest.mark.parametrize("name", ["milk", "sugar"])
+def test_each_test_begins_with_the_template(engine, name):
+    with engine.begin() as connection:
+        connection.execute(sa.text("INSERT INTO items (name) VALUES (:name)"), {"name": name})
+        assert connection.execute(sa.text("SELECT * FROM items ORDER BY id")).all() == [(1, "tea"), (2, name)]
+"""
+FIVE_NODES = """
+import pytest
+from dsdb.testing import Cluster
+
+@pytest.fixture(scope="module")
+def five(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("five"), nodes=5) as cluster:
+        yield cluster
+
+def test_all_nodes_are_members(five):
+    with five.nodes[4].database.connect() as connection:
+        assert len(connection.execute("SHOW NODES").fetchall()) == 5
+"""
 DJANGO_SETTINGS = """
 SECRET_KEY = "test"
 INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth"]
@@ -105,7 +128,7 @@ def test_the_plugin_needs_only_names_that_pytest_6_has(monkeypatch: pytest.Monke
 @pytest.mark.long
 @pytest.mark.parametrize("arguments", [(), ("-n", "2")], ids=["alone", "xdist"])
 def test_the_examples_with_databases(tmp_path: Path, arguments: tuple[str, ...]) -> None:
-    files = examples("pytest.ini", "test_orders.py", "shop/conftest.py", "shop/test_items.py") | {"test_settings.py": CONFIGURED}
+    files = examples("pytest.ini", "test_orders.py", "shop/conftest.py") | {"shop/test_items.py": ITEMS, "test_settings.py": CONFIGURED}
     # Neither a module of the project nor the variables for another cluster may reach the node.
     files["trio.py"] = "raise ImportError('of the project')"
     variables = {"DSDB_CERTS_DIR": str(tmp_path / "missing"), "DSDB_LOCALITY": "wrong"}
@@ -114,7 +137,7 @@ def test_the_examples_with_databases(tmp_path: Path, arguments: tuple[str, ...])
 
 @pytest.mark.long
 def test_the_examples_with_clusters(tmp_path: Path) -> None:
-    check_passed(run_forked(tmp_path, examples("test_failover.py", "test_five_nodes.py")), 2)
+    check_passed(run_forked(tmp_path, examples("test_failover.py") | {"test_five_nodes.py": FIVE_NODES}), 2)
 
 
 @pytest.mark.long
@@ -147,7 +170,7 @@ def check_explained(done: "subprocess.CompletedProcess[str]", message: str) -> N
 @pytest.mark.long
 @pytest.mark.parametrize(("result", "shown"), [("None", "None"), ("template.url", "'postgresql://")])
 def test_a_template_that_is_no_database_is_explained(tmp_path: Path, result: str, shown: str) -> None:
-    files = examples("shop/conftest.py", "shop/test_items.py")
+    files = examples("shop/conftest.py") | {"shop/test_items.py": ITEMS}
     files["shop/conftest.py"] = files["shop/conftest.py"].replace("return template", f"return {result}")
     check_explained(run_forked(tmp_path, files), f"dsdb_template must return the result of dsdb_server.create_database(), not {shown}")
 
