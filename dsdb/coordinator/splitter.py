@@ -2,8 +2,7 @@
 
     `LoadMonitor.split_candidates` ─▶ `find_split_key` ─▶ split, as ALTER TABLE … SPLIT AT does ─▶ event ─▶ balance leases and replicas
 
-The leaseholder does this itself, because it knows sizes, loads and keys, and needs no coordinator.  A new leaseholder measures anew
-(`dsdb.store.load.key_sample`).
+The leaseholder does this itself, because it knows sizes, loads and keys, and needs no coordinator.  A new leaseholder measures anew.
 
 Invariants:
 - A node has at most SPLITS_MAX splits under way, and at most one per range.
