@@ -155,14 +155,18 @@ def pages() -> Iterator[tuple[Path, str]]:
         yield DOCS / page, text
 
 
+def written_words() -> list[str]:
+    """Return the words of the manual, without generated text, and without bars, bullets and other signs."""
+    texts = [_GENERATED.sub("", page.read_text()) for page in DOCS.rglob("*.md") if page.name != "absent.md"]
+    return [word for text in texts for word in text.split() if any(map(str.isalnum, word))]
+
+
 def main() -> None:
     """Rewrite the generated lists of the manual, and print the length of the rest."""
     argparse.ArgumentParser(description=main.__doc__).parse_args()
     for page, text in pages():
         page.write_text(text)
-    words = [word for page in DOCS.rglob("*.md") if page.name != "absent.md" for word in _GENERATED.sub("", page.read_text()).split()]
-    without_signs = sum(any(map(str.isalnum, word)) for word in words)
-    print(f"Apart from generated text, the manual has {without_signs:,} words; {len(words):,} with bars, bullets and other signs.")
+    print(f"Apart from generated text, the manual has {len(written_words()):,} words.")
 
 
 if __name__ == "__main__":
