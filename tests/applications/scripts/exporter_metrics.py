@@ -20,8 +20,10 @@ with psycopg.connect(sys.argv[1]) as db:
 db = psycopg.connect(sys.argv[1])
 db.execute("LOCK t IN EXCLUSIVE MODE")
 log = pathlib.Path("exporter.log")
+# Debian's exporter reads columns of pg_stat_bgwriter that PostgreSQL 17 has removed.
+options = ["--no-collector.bgwriter"] if db.info.server_version >= 170000 else []
 server = subprocess.Popen(
-    ["prometheus-postgres-exporter", "--web.listen-address=" + address],
+    ["prometheus-postgres-exporter", "--web.listen-address=" + address, *options],
     stderr=log.open("w"),
     env={**os.environ, "DATA_SOURCE_NAME": sys.argv[1] + "?sslmode=disable"},
 )
