@@ -45,6 +45,7 @@ from dsdb.sql.types.sql_type import BIT, unambiguous_name
 BREAK = "\0"
 """Stands for a line break that replaces the blanks before it.  No text contains the character."""
 _CASE_BLANKS = 4
+_MARGIN_MAX = 40
 
 
 class Style(enum.Enum):
@@ -350,6 +351,7 @@ class ExpressionPrinter:
             case exp.Bracket():
                 # In (a[1:2])[1] the parentheses matter.
                 is_bare = isinstance(node.this, exp.Column | exp.Bracket | exp.Subquery)
+                is_bare |= self.style is not Style.PLAIN and isinstance(without_parentheses(node.this), exp.Column)
                 return Printed(f"{self.text(node.this) if is_bare else f'({self.text(node.this)})'}[{self.listed(node.expressions)}]")
             case exp.Slice():
                 return Printed(":".join(["" if each is None else self.operand(each, Level.ATOM) for each in (node.this, node.expression)]))
@@ -417,18 +419,25 @@ class ExpressionPrinter:
                 return f"OVERLAY({self._parts(_=node.this, PLACING=node.expression, FROM=args['from_'], FOR=args.get('for_'))})"
         return self._aggregation(node)
 
+    def new_line(self, margin: int) -> str:
+        """Begin an indented line.  As in PostgreSQL, deep levels start at the left again, in smaller steps."""
+        return BREAK + " " * (margin if margin < _MARGIN_MAX else (margin - _MARGIN_MAX) // 4 % _MARGIN_MAX)
+
     def _case(self, node: exp.Expr) -> str:
-        edge = BREAK + " " * self.indent if self.has_lines else ""
+        edge = self.new_line(self.indent) if self.has_lines else ""
         self.indent += _CASE_BLANKS
         lines = [f"CASE {self._parts(_=node.this)}".rstrip(" ")]
         lines += [self._parts(WHEN=each.this, THEN=each.args["true"]) for each in node.args["ifs"]]
         lines += filter(None, [self._parts(ELSE=node.args.get("default"))])
         self.indent -= _CASE_BLANKS
-        return f"{edge}{(edge + ' ' * _CASE_BLANKS if edge else ' ').join(lines)}{edge or ' '}END"
+        return f"{edge}{(self.new_line(self.indent + _CASE_BLANKS) if edge else ' ').join(lines)}{edge or ' '}END"
 
     def sort_key(self, node: exp.Expr) -> str:
         """Print a key of ORDER BY, GROUP BY, PARTITION BY or DISTINCT ON.  PostgreSQL puts calls into parentheses."""
         inner = without_parentheses(node)
+        is_constant = isinstance(inner, exp.Cast) and isinstance(inner.this, exp.Literal) and inner.to.is_type("int")
+        if is_constant and self.style is not Style.PLAIN:
+            return f"{self.text(inner.this)}::integer"
         is_call = isinstance(inner, _CALLS) or (isinstance(inner, exp.Anonymous) and inner.name not in _KEYWORD_CALLS)
         is_call |= isinstance(inner, exp.Dot) and isinstance(inner.expression, exp.Func)
         is_call |= bool(CALLS_FUNCTION.get(inner))
@@ -466,7 +475,7 @@ class ExpressionPrinter:
                 return f"{self.text(node.this)} OVER {self.name(node.args['alias']) if is_name else self.window(node)}"
             case exp.Rollup() | exp.Cube() | exp.GroupingSets():
                 word = "GROUPING SETS " if isinstance(node, exp.GroupingSets) else node.key.upper() + " " * (self.style is Style.PLAIN)
-                return f"{word}({self.listed(node.expressions)})"
+                return f"{word}({', '.join(map(self.sort_key, node.expressions))})"
         # Syntax without a rule here.  `printer.exact_text` refuses it unless the parser reads it back.
         return sql_of(node)
 

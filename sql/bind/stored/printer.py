@@ -173,7 +173,9 @@ class _Printer(ExpressionPrinter):
         """Return the white space before a clause.  blanks: its indentation; None for the first clause."""
         if self.style is Style.PLAIN:
             return "" if blanks is None else " "
-        return " " if blanks is None else BREAK + " " * (self._margin + blanks)
+        if blanks == _NESTED_BLANKS:
+            return self.new_line(self._margin + blanks)
+        return " " if blanks is None else self.new_line(self._margin) + " " * blanks
 
     def _recursion_clause(self, node: exp.Expr) -> str:
         names = f"{', '.join(map(self.name, node.this.expressions))} SET {self.name(node.expression)}"

@@ -248,3 +248,42 @@ pg_get_viewdef
  SELECT "user"
    FROM ( SELECT 1 AS "user") s;
 SELECT 1
+
+# A constant key keeps its cast, or it would be a position.
+CREATE VIEW constant_keys AS SELECT a, 7 AS seven FROM generate_series(1, 3) a GROUP BY a, 7::integer, ROLLUP (2::integer) ORDER BY 1::integer, a DESC;
+---
+CREATE VIEW
+
+SELECT pg_get_viewdef('constant_keys');
+---
+pg_get_viewdef
+ SELECT a,
+    7 AS seven
+   FROM generate_series(1, 3) a(a)
+  GROUP BY a, 7::integer, ROLLUP(2::integer)
+  ORDER BY 1::integer, a DESC;
+SELECT 1
+
+# Deep levels are indented less.
+CREATE VIEW deep AS SELECT FROM (SELECT FROM (SELECT FROM (SELECT FROM (SELECT FROM (SELECT FROM (
+  SELECT CASE WHEN true THEN (v)[1] ELSE 0 END AS n FROM (SELECT ARRAY[1] AS v) g
+) f) e) d) c) b) a;
+---
+CREATE VIEW
+
+SELECT pg_get_viewdef('deep');
+---
+pg_get_viewdef
+ SELECT
+   FROM ( SELECT
+           FROM ( SELECT
+                   FROM ( SELECT
+                           FROM ( SELECT
+                                   FROM ( SELECT
+   FROM ( SELECT
+    CASE
+     WHEN true THEN g.v[1]
+     ELSE 0
+    END AS n
+     FROM ( SELECT ARRAY[1] AS v) g) f) e) d) c) b) a;
+SELECT 1

@@ -16,7 +16,7 @@ from contextlib import suppress
 from sqlglot import exp
 
 from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, is_query, quantified
-from dsdb.sql.bind.definitions.deparse.query_names import branches_of, shows_names
+from dsdb.sql.bind.definitions.deparse.query_names import branches_of, is_sort_key, shows_names
 from dsdb.sql.bind.facts import CALLS_FUNCTION, TAKES_JSON_PATH
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of
 from dsdb.sql.bind.stored.object_names import type_of_name
@@ -156,7 +156,8 @@ def _type_node(type_: SqlType) -> exp.DataType:
 
 def _simplify_cast(cast: exp.Cast) -> None:
     value, target = without_parentheses(cast.this), type_of_name(cast.to)
-    if target is None:
+    # Without its cast, a constant key would be the position of an output.
+    if target is None or (isinstance(value, exp.Literal | exp.Boolean) and is_sort_key(cast)):
         return
     if value.is_string and target in _BARE_CONSTANTS and _BARE_CONSTANTS[target].fullmatch(value.name):
         value = exp.Literal.number(value.name)

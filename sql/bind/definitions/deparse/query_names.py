@@ -99,16 +99,19 @@ def remove_qualifiers(query: exp.Expr) -> None:
     shadowed = {each.alias for each in query.expressions if not (isinstance(each.this, exp.Column) and each.this.name == each.alias)}
     for node in list(query.walk(prune=lambda each: each is not query and isinstance(each, exp.Select | exp.Values))):
         is_own = isinstance(node, exp.Column) and node.table == _name_of(items[0]) and not node.is_star
-        if is_own and not (node.name in shadowed and _is_sort_key(node)):
+        if is_own and not (node.name in shadowed and is_sort_key(node, of_groups=False)):
             node.this.set("quoted", True)  # so that "user" does not become the keyword
             node.set("table", None)
             node.set("db", None)
 
 
-def _is_sort_key(node: exp.Expr) -> bool:
-    while isinstance(node.parent, exp.Paren | exp.Tuple):
+def is_sort_key(node: exp.Expr, *, of_groups: bool = True) -> bool:
+    """Tell whether a node is a whole key of ORDER BY, DISTINCT ON, PARTITION BY or, unless told otherwise, GROUP BY."""
+    while isinstance(node.parent, exp.Paren | exp.Tuple | exp.Rollup | exp.Cube | exp.GroupingSets):
         node = node.parent
-    return isinstance(node.parent, exp.Ordered) or node.arg_key in ("on", "partition_by")
+    return (
+        of_groups if isinstance(node.parent, exp.Group) else isinstance(node.parent, exp.Ordered) or node.arg_key in ("on", "partition_by")
+    )
 
 
 def put_item_names(root: exp.Expr, outer: Set[str]) -> None:
