@@ -20,7 +20,6 @@ Invariants:
 - After SKIP LOCKED, a serializable transaction too waits for a referring row before it reports it.
 """
 
-import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
@@ -37,7 +36,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
-from dsdb.sql.catalog.policies import DELETE
+from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.operators.run import begin_run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import batches_of
@@ -107,7 +106,7 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: DeferredKeys, exe
         for reference, removed in lost.items():
             first = first or reference
             if reference.foreign_key.parent_key and (removed or reference in lost_rows):
-                await _act_through_root(reference, lost, lost_rows, first, execution)
+                await _act_through_root(reference, lost, lost_rows, first, execution, candidates)
             await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution, candidates)
     defers = execution.session.defers
     for batch in changed.added.batches:
@@ -180,26 +179,20 @@ async def _act_through_root(
     lost_rows: dict[Reference, list[RemovedRows]],
     first: Reference,
     execution: Execution,
+    candidates: dict[Reference, list[bytes]],
 ) -> None:
-    """Run the actions that may move rows to other partitions, and take their keys out of `lost`.
-
-    They write through the partitioned table, after reading all its leaves, so that no row is found again in its new leaf.
-    """
+    """Run the actions that must write through a partitioned table, for this leaf and the later ones, and take their keys out of `lost`."""
     key, catalog = reference.foreign_key, execution.catalog
-    updating = [
-        (False, ForeignKeyAction.CASCADE),
-        *itertools.product((True, False), (ForeignKeyAction.SET_NULL, ForeignKeyAction.SET_DEFAULT)),
-    ]
-    if ((True, key.on_delete) not in updating and (False, key.on_update) not in updating) or not _has_partition_key(reference, catalog):
+    if not (actions := _through_root(reference, catalog)):
         return
     root, found = _declared(reference, catalog), dict[bool, dict[Reference, dict[bytes, RemovedKey]]]()
-    holding = Holding()
-    for each in [each for each in lost if _declared(each, catalog) == root]:
-        if (True, key.on_delete) in updating or any(rows.news is not None for rows in lost_rows.get(each, ())):
+    holding, references = Holding(), list(lost)
+    for each in [each for each in references[references.index(reference) :] if _declared(each, catalog) == root]:
+        if (True, key.on_delete) in actions or any(rows.news is not None for rows in lost_rows.get(each, ())):
             hold_keys(each, lost_rows.get(each, ()), holding)
             lost[each].update(await single_keys(each, lost_rows.pop(each, ())) | lost[each])
         for is_deleted, action, keys in list(_by_action(each, lost[each])):
-            if (is_deleted, action) in updating:
+            if (is_deleted, action) in actions:
                 found.setdefault(is_deleted, {})[each] = keys
                 # The caller checks that no default is a removed key.
                 for done in () if action is ForeignKeyAction.SET_DEFAULT else keys:
@@ -208,6 +201,23 @@ async def _act_through_root(
         whole = Reference(*root, reference.parent, reference.tree)
         with as_owner(execution, whole.child.owner_id):
             await _action(whole, first, execution, is_deleted=is_deleted).run_in_leaves(by_leaf, execution)
+        candidates.clear()
+
+
+def _through_root(reference: Reference, catalog: Catalog) -> list[tuple[bool, ForeignKeyAction]]:
+    """Return the actions of a partition's foreign key that cannot write to it directly, each with whether it is ON DELETE.
+
+    Such an action may move rows to other partitions, or there are statement triggers: only those of the partitioned table fire.
+    """
+    key, found = reference.foreign_key, []
+    triggers = (*reference.child.triggers, *_declared(reference, catalog)[0].triggers)
+    for is_deleted, action in ((True, key.on_delete), (False, key.on_update)):
+        if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
+            command = DELETE if is_deleted and action is ForeignKeyAction.CASCADE else UPDATE
+            has_trigger = any(not each.is_row and command in each.commands for each in triggers)
+            if has_trigger or (command == UPDATE and _has_partition_key(reference, catalog)):
+                found.append((is_deleted, action))
+    return found
 
 
 def _has_partition_key(reference: Reference, catalog: Catalog) -> bool:
@@ -476,13 +486,24 @@ class _Action:
         await writing.finish()
 
     async def run_in_leaves(self, lost: Mapping[Reference, Mapping[bytes, RemovedKey]], execution: Execution) -> None:
-        """Update the rows of a partitioned table, given the removed keys for the foreign key of each leaf."""
+        """Change the rows of a partitioned table, given the removed keys for the foreign key of each leaf.
+
+        An update first reads all leaves, so that no row is found again in its new leaf.
+        """
         leaves, writing, rows = self._compiled.leaves, await self._begin(execution), QueuedRows[Row]("the rows to change need")
         assert leaves is not None, "the child is partitioned"
         for reference, keys in lost.items():
             whole = rows_of(reference.child).carrying(frozenset())
-            for old in await referring_rows(reference).of_removed(keys, execution, None, execution.write_strength(deletes=True), whole):
-                rows.take([leaves.of(reference.child, execution).whole_row(old) + _with_new_key(reference, old, keys)[len(old) :]])
+            found = await referring_rows(reference).of_removed(keys, execution, None, execution.write_strength(deletes=True), whole)
+            for olds in filter(None, (found,) if isinstance(found, list) else found.parts()):
+                leaf = leaves.of(reference.child, execution)
+                for part in slices(olds, len(reference.child.columns)):
+                    made = [leaf.whole_row(old) + _with_new_key(reference, old, keys)[len(old) :] for old in part]
+                    if self._deletes:
+                        await self._steps.all_rows(made, made, writing)
+                        await writing.store()
+                    else:
+                        rows.take(made)
         await self._steps.all_rows([row[: len(self._compiled.columns)] for row in rows], rows, writing)
         await writing.finish()
 
