@@ -6,7 +6,7 @@
     index, constraint                     2³¹ + 512 · id of the table + a number within the table
 
 Invariants:
-- An object keeps its oid while it exists, except for policies, labels, defaults and NOT NULL.
+- An object keeps its oid while it exists, except for policies, labels, defaults, NOT NULL and foreign keys to partitions.
 - Two objects have different oids, unless the ids of their tables differ by more than 65,535.  An index and its constraint have the same.
 
 Not here: the oids of PostgreSQL's own objects (`pg_catalog`, `types.type_ids`).
@@ -138,6 +138,18 @@ def table_ids_of_trigger(oid: int) -> Sequence[int]:
 def label_oid(type_id: int, place: int) -> int:
     """Return the oid of an enum's label.  It changes if a label is added before it."""
     return _LABELS_FROM + (type_id * _LABELS_OF_TYPE + place) % _KIND_OIDS
+
+
+def partition_reference_oids(table_id: int) -> Sequence[int]:
+    """Return the oids for a table's foreign keys to single partitions.  They share the range of labels."""
+    first = label_oid(table_id, 0)
+    return range(first, first + _LABELS_OF_TYPE)
+
+
+def table_ids_of_partition_reference(oid: int) -> Sequence[int]:
+    """Return the ids of the tables that such a foreign key may belong to."""
+    is_inside = _LABELS_FROM <= oid < _LABELS_FROM + _KIND_OIDS
+    return range((oid - _LABELS_FROM) // _LABELS_OF_TYPE, _KIND_OIDS, _KIND_OIDS // _LABELS_OF_TYPE) if is_inside else ()
 
 
 def default_oid(table: TableDescriptor, number: int) -> int:

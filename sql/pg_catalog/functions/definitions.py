@@ -19,6 +19,7 @@ from dsdb.sql.catalog.object_ids import rule_oid, table_rule_oid
 from dsdb.sql.ddl.tables.rules import rule_text
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Index, full_name, relation_oid, short_name
 from dsdb.sql.pg_catalog.postgres.not_null_rows import not_null_by_oid
+from dsdb.sql.pg_catalog.postgres.partition_rows import partition_reference
 from dsdb.sql.pg_catalog.postgres.relation_view_rows import index_definition
 from dsdb.sql.pg_catalog.postgres.trigger_rows import constraint_definition
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_check_definition
@@ -38,6 +39,8 @@ def get_constraintdef(view: CatalogView, oid: int, is_pretty: bool = False) -> s
     found = view.row_constraint(oid)
     if found is not None:
         return _row_constraint(view, *found, is_pretty)
+    if (reference := partition_reference(view, oid)) is not None:
+        return _row_constraint(view, reference.table, reference.key, is_pretty)
     if (not_null := not_null_by_oid(view, oid)) is not None:
         return not_null.definition
     index = view.index(oid)

@@ -3,7 +3,7 @@
     view ◀─ i ── its rule ── n ─▶ each column that the view reads        index ── a ─▶ its columns, or ── i ─▶ its constraint
 
 `n`: the object keeps the other one from being dropped; `a`: it is dropped with the other one; `i`: it is a part of the other one;
-`e`: it is a member of an extension.
+`e`: it is a member of an extension; `P` and `S`: it is a partition's copy of the first, and a part of the second.
 
 Invariants:
 - They show the graph that DROP follows (`dsdb.sql.ddl.graph`), and add the objects that only PostgreSQL's catalogue has.
@@ -12,11 +12,22 @@ Invariants:
 
 from collections.abc import Iterator
 
+from dsdb.sql.bind.definitions.inherited_parts import row_triggers
 from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
 from dsdb.sql.bind.definitions.views import tables_grouped_by_key
 from dsdb.sql.catalog.code.extensions import PG_CRON, fixed_extension
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
-from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, table_rule_oid, type_oid
+from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import (
+    index_oid,
+    object_oid,
+    role_oid,
+    row_constraint_oids,
+    rule_oid,
+    table_rule_oid,
+    trigger_oid,
+    type_oid,
+)
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.roles import ROOT_ID
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
@@ -29,6 +40,7 @@ from dsdb.sql.ddl.tables.rules import rule_text
 from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows, relation_oid
 from dsdb.sql.pg_catalog.postgres.not_null_rows import listed_not_nulls
+from dsdb.sql.pg_catalog.postgres.partition_rows import parent_of, partition_references
 from dsdb.sql.pg_catalog.postgres.relation_rows import parent_index
 from dsdb.sql.pg_catalog.postgres.server_rows import members_of
 from dsdb.sql.types.sql_type import array_of
@@ -59,6 +71,7 @@ def dependency_rows(view: CatalogView) -> Rows:
         found += [(own, Address("pg_extension", PG_CRON.oid), "e")] if cron is not None and each.object_id in cron.member_ids else []
         found += [(own, needed, deptype) for needed, deptype in _needs(view, each)]
         found += _of_postgres(view, each, own)
+    found += [edge for table in view.tables() for edge in _of_partitions(view, table)]
     for dependent, needed, kind in dict.fromkeys(found):
         yield _fields(dependent) | _fields(needed, "ref") | {"deptype": kind}
     for row in [each.row for each in listed_not_nulls(view)]:
@@ -112,6 +125,33 @@ def _of_postgres(view: CatalogView, each: CatalogObject, own: Address) -> Iterat
             yield from ((own, Address("pg_class", relation_oid(each.table)), deptype) for deptype in deptypes)
             for keyed in tables_grouped_by_key(each.table, view.catalog, view.execution.session):
                 yield own, Address("pg_constraint", index_oid(keyed, keyed.primary)), NORMAL
+
+
+def _of_partitions(view: CatalogView, table: TableDescriptor) -> Iterator[_Edge]:
+    """Yield the dependencies of a table's foreign keys to partitions, and of the parts that it has from its parent."""
+    for each in partition_references(view, table):
+        yield Address("pg_constraint", each.oid), Address("pg_constraint", each.parent_oid), INTERNAL
+    if (parent := parent_of(view, table)) is not None:
+        for listed_in, own, original in _copied_parts(view, table, parent):
+            yield Address(listed_in, own), Address(listed_in, original), "P"
+            yield Address(listed_in, own), Address("pg_class", relation_oid(table)), "S"
+
+
+def _copied_parts(view: CatalogView, table: TableDescriptor, parent: TableDescriptor) -> Iterator[tuple[str, int, int]]:
+    """Yield the catalogue table, the oid and the original's oid of each index, key and trigger that a partition has from its parent."""
+    indexes = {each.index.name: each for each in view.indexes_of(parent)}
+    for index in view.indexes_of(table):
+        if (above := indexes.get(index.index.parent_index)) is not None:
+            yield "pg_class", index.oid, above.oid
+            if index.is_constraint and above.is_constraint:
+                yield "pg_constraint", index.oid, above.oid
+    keys = {each.name: oid for oid, each in row_constraint_oids(parent)}
+    for oid, key in row_constraint_oids(table):
+        if isinstance(key, ForeignKeyDescriptor) and key.parent_key in keys:
+            yield "pg_constraint", oid, keys[key.parent_key]
+    for trigger in table.triggers:
+        if (original := row_triggers(parent).get(trigger.name)) is not None:
+            yield "pg_trigger", trigger_oid(table, trigger), trigger_oid(parent, original)
 
 
 def rule_rows(view: CatalogView) -> Rows:

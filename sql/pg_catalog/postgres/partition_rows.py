@@ -1,12 +1,22 @@
-"""Rows of pg_partitioned_table and pg_inherits, and the functions about partitions."""
+"""Rows of pg_partitioned_table and pg_inherits, the foreign keys to partitions, and the functions about partitions."""
 
 import itertools
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
-from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
+import msgspec
+
+from dsdb.sql.bind.definitions.default_names import default_name
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of
-from dsdb.sql.catalog.object_ids import collation_oid, object_oid, type_oid
+from dsdb.sql.catalog.object_ids import (
+    collation_oid,
+    object_oid,
+    partition_reference_oids,
+    row_constraint_oids,
+    table_ids_of_partition_reference,
+    type_oid,
+)
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, default_class
 from dsdb.sql.catalog.partitioning import PartitionStrategy
 from dsdb.sql.ddl.tables.partition_text import bound_text, bounds_condition, partition_key_text
@@ -83,6 +93,39 @@ def partition_oids(view: CatalogView, oid: int) -> list[int] | None:
     if index is None:
         return list(map(relation_oid, partitions))
     return [each.oid for partition in partitions for each in view.indexes_of(partition) if each.index.parent_index == index.index.name]
+
+
+class PartitionReference(NamedTuple):
+    """The constraint that PostgreSQL adds for each partition that a foreign key refers to.  dsdb only shows it."""
+
+    oid: int
+    parent_oid: int
+    table: TableDescriptor
+    key: ForeignKeyDescriptor
+
+
+def partition_references(view: CatalogView, table: TableDescriptor) -> Iterator[PartitionReference]:
+    """Yield those of a table's own foreign keys, as far as there are oids."""
+    oids = iter(partition_reference_oids(table.table_id))
+    for own_oid, key in row_constraint_oids(table) if view.postgres.has_newer_catalog and table.foreign_keys else ():
+        if not isinstance(key, ForeignKeyDescriptor) or key.parent_key:
+            continue
+        root, *partitions = view.catalog.with_partitions(key.parent_id)
+        above, taken = {root.table_id: own_oid}, {each.name for each in table.row_constraints}
+        names = (default_name(key.name, (), str(number), taken.__contains__) for number in itertools.count(1))
+        for partition, name, oid in zip(partitions, names, oids):
+            assert partition.partition_of is not None, partition.name
+            above[partition.table_id], ids = oid, {each.name: each.column_id for each in partition.columns}
+            columns = tuple([ids[root.column_by_id(each).name] for each in key.parent_columns])
+            copy = msgspec.structs.replace(key, name=name, parent_id=partition.table_id, parent_columns=columns)
+            yield PartitionReference(oid, above[partition.partition_of.parent_id], table, copy)
+
+
+def partition_reference(view: CatalogView, oid: int) -> PartitionReference | None:
+    """Find one by oid."""
+    tables = filter(None, map(view.catalog.table_by_id, table_ids_of_partition_reference(oid)))
+    listed = (each for table in tables if table.database_id == view.database_id for each in partition_references(view, table))
+    return next((each for each in listed if each.oid == oid), None)
 
 
 def partition_class(view: CatalogView, table: TableDescriptor) -> dict[str, Datum]:

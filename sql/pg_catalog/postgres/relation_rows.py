@@ -39,7 +39,14 @@ from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, a
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
 from dsdb.sql.pg_catalog.postgres.not_null_rows import listed_not_nulls
 from dsdb.sql.pg_catalog.postgres.operator_rows import exclusion_oids
-from dsdb.sql.pg_catalog.postgres.partition_rows import inheritance_of, parent_of, parent_oid, partition_class, partition_oids
+from dsdb.sql.pg_catalog.postgres.partition_rows import (
+    inheritance_of,
+    parent_of,
+    parent_oid,
+    partition_class,
+    partition_oids,
+    partition_references,
+)
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_constraint_rows
 from dsdb.sql.pg_catalog.row_cache import cached_display
 from dsdb.sql.types.collation import built_in_collation
@@ -306,6 +313,8 @@ def constraint_rows(view: CatalogView) -> Rows:
                     inheritance_of(view, table, constraint) if table.inherits_from else _inherited(0 if constraint.name in above else None)
                 )
                 yield common | {"oid": oid} | _check(view, table, constraint) | own
+        for each in partition_references(view, table):
+            yield common | {"oid": each.oid} | _foreign_key(view, table, each.key) | _inherited(each.parent_oid)
 
 
 def _inherited(parent: int | None) -> Fields:
