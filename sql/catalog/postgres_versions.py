@@ -21,6 +21,8 @@ class PostgresVersion(NamedTuple):
     """Whether NOT NULL is a constraint in the catalogue, which keeps its name and is inherited as a CHECK is (`not_nulls`)."""
     qualifies_all_columns: bool
     """Whether the definition of a view names the table of each column, even if it reads only one."""
+    keeps_setting_names: bool
+    """Whether a user's own setting is '' once it is undone, as in any PostgreSQL.  Released programs may rely on its absence."""
     constants: Mapping[str, str]
     """Values of settings that no session changes."""
     defaults: Mapping[str, str]
@@ -43,6 +45,7 @@ POSTGRES_15 = PostgresVersion(
     has_restrict_violation=False,
     names_not_null=False,
     qualifies_all_columns=True,
+    keeps_setting_names=False,
     constants={"server_version": "15.0", "server_version_num": "150000"},
     defaults={},
     has_newer_catalog=False,
@@ -57,6 +60,7 @@ POSTGRES_18 = PostgresVersion(
     has_restrict_violation=True,
     names_not_null=True,
     qualifies_all_columns=False,
+    keeps_setting_names=True,
     constants={"server_version": "18.0", "server_version_num": "180000", "scram_iterations": "4096"},
     defaults={"isolation_mode": "postgres", "search_path": '"$user", public', "xmin_type": "xid"},
     has_newer_catalog=True,

@@ -118,11 +118,16 @@ class TemporaryObjects:
             self._shown = SessionCatalog(catalog, self._objects)
         return self._shown
 
-    def is_private_table(self, name: str) -> bool:
-        """Tell whether one of these tables has the name, and no default of it takes numbers from a shared sequence."""
-        table = next((each for each in self._objects.values() if isinstance(each, TableDescriptor) and each.name == name), None)
-        identities = [] if table is None else [column.identity for column in table.columns if column.identity is not None]
-        return table is not None and all(("sequence", identity.sequence_id) in self._objects for identity in identities)
+    def is_private(self, name: str) -> bool:
+        """Tell whether one of these relations has the name, and a write to it reaches no shared table or sequence."""
+        relations = (each for each in self._objects.values() if isinstance(each, TableDescriptor | SequenceDescriptor))
+        reached: list[object] = [next((each for each in relations if each.name == name), None)]
+        for relation in reached:
+            if isinstance(relation, TableDescriptor):
+                keys = [("sequence", column.identity.sequence_id) for column in relation.columns if column.identity is not None]
+                keys += [("table", each.table_id) for each in relation.references]
+                reached += [each for each in map(self._objects.get, keys) if each not in reached]
+        return None not in reached
 
     def changed(self, changes: Changes) -> "TemporaryObjects":
         """Return the objects after committed changes."""

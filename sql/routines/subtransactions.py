@@ -30,7 +30,7 @@ class InnerSavepoint:
         self._mark = self._txn.savepoint() if self._savepoint is None else self._savepoint.mark
 
     async def roll_back(self, *, keeps_locks: bool = False) -> None:
-        """Return to that moment."""
+        """Return to that moment.  keeps_locks: for a retry."""
         execution, session = self._execution, self._execution.session
         await session.cursors.hold(with_cursors=True)
         if session.transaction is not None and self._savepoint is not None:
@@ -42,8 +42,10 @@ class InnerSavepoint:
             self._held, self._draft = held, None if self._draft is None else self._draft.onto(held)
             self._catalog = held if self._draft is None else self._draft.catalog
         execution.use_draft(self._draft, self._catalog)
-        session.restore_settings(self._settings)
-        if not keeps_locks:
+        if keeps_locks:
+            session.restore_settings(self._settings)
+        else:
+            session.undo_settings(self._settings)
             session.locks.keep_first(self._locks)
         await session.cursors.close_after(self._cursors)
 

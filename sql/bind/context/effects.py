@@ -31,6 +31,7 @@ from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import SubscriptionStatement
 from dsdb.sql.parse.trees import find, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
+from dsdb.sql.text.names import name_parts
 
 ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
 """The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""
@@ -175,7 +176,7 @@ def writes_rows(statement: ParsedStatement) -> bool:
 
 
 def check_read_only(statement: ParsedStatement, session: Session) -> None:
-    """Raise ReadOnlyTransactionError for a statement that writes, other than to the rows of a temporary table."""
+    """Raise ReadOnlyTransactionError for a statement that writes, other than to temporary tables and sequences."""
     tree = _performed(statement).tree
     if isinstance(tree, DeclareStatement):
         check_read_only(tree.query, session)
@@ -188,13 +189,33 @@ def check_read_only(statement: ParsedStatement, session: Session) -> None:
         name = "COPY FROM"
     if name is None and isinstance(tree, ImportStatement):
         name = "IMPORT"
-    if name is None and isinstance(tree, exp.Expr) and (lock := find(tree, exp.Lock)) is not None:
-        name = f"SELECT {lock_words(lock)}"
     if name is None and isinstance(tree, exp.Expr):
-        calls = [call.name for call in find_all(tree, exp.Anonymous) if call.name in _SETTING_CALLS]
-        name = f"{calls[0]}()" if calls else None
+        name = _shared_effect(tree, session)
     if name is not None:
         raise ReadOnlyTransactionError(f"cannot execute {name} in a read-only transaction")
+
+
+def _shared_effect(tree: exp.Expr, session: Session) -> str | None:
+    """Return the name of a locking clause, or of a call that changes a sequence, unless all of them concern temporary objects."""
+    for lock in find_all(tree, exp.Lock):
+        if not all(session.is_temporary(table_parts(each)) for each in _locked_tables(lock)):
+            return f"SELECT {lock_words(lock)}"
+    for call in [each for each in find_all(tree, exp.Anonymous) if each.name in _SETTING_CALLS and each.expressions]:
+        if not (call.expressions[0].is_string and session.is_temporary(name_parts(call.expressions[0].name))):
+            return f"{call.name}()"
+    return None
+
+
+def _locked_tables(lock: exp.Lock) -> list[exp.Table]:
+    """Return at least the tables that a locking clause reaches."""
+    query, names = lock.parent, {each.name for each in lock.expressions}
+    assert query is not None, lock
+    items = [query]
+    if source := query.args.get("from_"):
+        items = [each.this for each in (source, *(query.args.get("joins") or ()))]
+    if names and names <= {each.alias_or_name for each in items}:
+        items = [each for each in items if each.alias_or_name in names]
+    return [table for each in items for table in find_all(each, exp.Table) if not isinstance(table.this, exp.Func)]
 
 
 def may_use_rows(statement: ParsedStatement) -> bool:

@@ -58,7 +58,7 @@ class Session(Protocol):
         """Tables that the client has sent with the statement."""
 
     def is_temporary(self, parts: Sequence[str]) -> bool:
-        """Tell whether a name certainly means a temporary table that the session may write to."""
+        """Tell whether a name certainly means a temporary table, view or sequence that the session may write to."""
 
 
 def current_database(catalog: Catalog, session: Session) -> DatabaseDescriptor:

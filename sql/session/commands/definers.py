@@ -31,7 +31,7 @@ def own_settings(execution: Execution, routine: RoutineDescriptor, nesting: Nest
         yield
     finally:
         nesting.security_definers -= routine.is_security_definer
-        session.restore_settings(before if session.settings is entered else _after_call(session, routine, before))
+        session.undo_settings(before if session.settings is entered else _after_call(session, routine, before))
 
 
 def as_owner(execution: Execution, owner_id: int) -> AbstractContextManager[None]:

@@ -56,7 +56,10 @@ def _changed_sequence(execution: Execution, named: int | str, function: str) -> 
     """Return the sequence of nextval or setval.  The text of a read-only statement does not show the calls in its views."""
     sequence = usable_sequence(execution, named, Right.UPDATE if function == "setval" else Right.USAGE | Right.UPDATE)
     session = execution.session
-    if session.reads_past or (session.read_only if session.transaction is None else session.transaction.read_only):
+    if session.reads_past or (
+        (session.read_only if session.transaction is None else session.transaction.read_only)
+        and sequence.schema_id != session.temporary.schema_id
+    ):
         raise ReadOnlyTransactionError(f"cannot execute {function}() in a read-only transaction")
     return sequence
 

@@ -72,6 +72,12 @@ class Settings(dict[str, str]):
         changed.lasting, changed.roles_version = self.lasting, version
         return changed
 
+    def with_names_of(self, later: "Settings") -> "Settings":
+        """Return the settings with '' for each one that only a later version has, also for the time after the transaction."""
+        changed = self.with_values({name: "" for name in later if name not in self}, None)
+        changed.lasting = self.lasting and self.lasting.with_names_of(later)
+        return changed
+
     def without_own(self) -> "Settings":
         """Return the settings that dsdb defines, without their memory."""
         kept = Settings({name: value for name, value in self.items() if "." not in name or name in SETTINGS})

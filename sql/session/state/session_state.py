@@ -290,12 +290,12 @@ class SessionState:
         return self.inputs.tables
 
     def is_temporary(self, parts: Sequence[str]) -> bool:
-        """Tell whether a name certainly means a temporary table that the session may write to."""
+        """Tell whether a name certainly means a temporary table, view or sequence that the session may write to."""
         transaction = self.transaction
         if transaction is not None and (transaction.is_historical or transaction.draft is not None):
             return False
         is_first = list(parts[:-1]) == [TEMPORARY_SCHEMA] or (len(parts) == 1 and TEMPORARY_SCHEMA not in self.search_path[1:])
-        return is_first and self.temporary.is_private_table(parts[-1])
+        return is_first and self.temporary.is_private(parts[-1])
 
     def setting(self, name: str, *, has_unit: bool = True) -> str:
         """Return a setting as SHOW prints it, or else as it is stored.  Raises UndefinedObjectError."""
@@ -379,7 +379,12 @@ class SessionState:
     def end_local_settings(self) -> None:
         """Undo SET LOCAL at the end of the transaction."""
         if self.settings.lasting is not None:
-            self.restore_settings(self.settings.lasting)
+            self.undo_settings(self.settings.lasting)
+
+    def undo_settings(self, earlier: Settings) -> None:
+        """Undo changes at the end of their scope.  A retry must leave no names behind, so it calls `restore_settings`."""
+        has_new_names = len(self.settings) > len(earlier) and earlier.postgres.keeps_setting_names
+        self.restore_settings(earlier.with_names_of(self.settings) if has_new_names else earlier)
 
     def restore_settings(self, settings: Settings) -> None:
         """Replace all settings with an earlier mapping."""

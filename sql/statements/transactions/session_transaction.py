@@ -199,7 +199,7 @@ class SessionTransactions:
         if transaction is not None:
             transaction.end_imports(ImportEnd.FAILED, "rolled back")
             session.added_rows.take()
-            session.restore_settings(transaction.settings)
+            session.undo_settings(transaction.settings)
             with trio.CancelScope(shield=True):
                 await session.cursors.end_transaction(is_committed=False)
                 await transaction.txn.rollback()
@@ -339,7 +339,7 @@ class SessionTransactions:
             case Verb.ROLLBACK_TO:
                 await session.cursors.hold(with_cursors=True)
                 savepoint = transaction.rollback_to(statement.name)
-                session.restore_settings(savepoint.settings)
+                session.undo_settings(savepoint.settings)
                 session.locks.keep_first(savepoint.locks)
                 await session.cursors.close_after(savepoint.cursors)
         return Result(statement.tag)
@@ -479,7 +479,7 @@ class SessionTransactions:
                 is_unknown = isinstance(error, UnknownOutcomeError | AmbiguousCommitError)
                 transaction.end_imports(ImportEnd.UNKNOWN if is_unknown else ImportEnd.FAILED, str(error))
                 session.added_rows.take()
-                session.restore_settings(transaction.settings)
+                session.undo_settings(transaction.settings)
                 # The error may have come before the commit began.  Then the locks and flushed writes are still held.
                 await transaction.txn.rollback()
         if is_replayed:
