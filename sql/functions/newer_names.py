@@ -20,6 +20,6 @@ _GEOMETRIC = """
 GEOMETRIC_FUNCTIONS = frozenset(_GEOMETRIC.split())
 _OTHERS = "cash_words xml_is_well_formed xml_is_well_formed_content xml_is_well_formed_document xmlagg xmlcomment xpath xpath_exists"
 YIELDING_FUNCTIONS = NEWER_FUNCTIONS | GEOMETRIC_FUNCTIONS | {*_OTHERS.split(), "similar_escape", *INPUT_FUNCTIONS, *OUTPUT_FUNCTIONS}
-YIELDING_FUNCTIONS |= {"crypt", "gen_salt", "icount", "idx", "intset", "sort", "sort_asc", "sort_desc", "subarray", "uniq"}
+YIELDING_FUNCTIONS |= {"crypt", "gen_salt", "icount", "idx", "intset", "sort", "sort_asc", "sort_desc", "subarray", "ts_stat", "uniq"}
 SYNTAX_CALLS = frozenset({"json", *_SYNTAX.split()})
 """These are syntax in PostgreSQL, so that `t.json` is no call there."""

@@ -18,10 +18,11 @@ from dsdb.sql.errors import DatetimeOverflowError, DivisionByZeroError, NumericO
 from dsdb.sql.functions import decimal_columns, decimals
 from dsdb.sql.functions.infinite_times import FINITE_ONLY
 from dsdb.sql.functions.memory_limits import concatenate
-from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.registry import OVERLOADS, define
 from dsdb.sql.functions.short_decimals import by_template
 from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.builtin.times import interval_span
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS, add_interval, check_date, check_interval, check_timestamp
 from dsdb.storage.datum import DATE_MAX, DATE_MIN, DAY_MICROSECONDS, MONTH_DAYS, TIMESTAMP_MIN, Interval
 
@@ -333,8 +334,24 @@ def _define_strings() -> None:
     )
 
 
+def _define_distance(code: str) -> None:
+    """Define `<->` of the extension btree_gist: the greater value minus the lesser one."""
+    minus = OVERLOADS[f"-({code},{code})"]
+    subtract, key = minus.evaluate, interval_span if code == "interval" else None
+    assert subtract is not None, minus
+    define(
+        f"<->({code}, {code}) -> {minus.result} since=6",
+        duckdb="{udf}",
+        evaluate=lambda *pair: subtract(*sorted(pair, key=key, reverse=True)),
+        takes_infinity=True,
+        own_extension="btree_gist",
+    )
+
+
 _define_integers()
 _define_decimals()
 _define_floats()
 _define_times()
 _define_strings()
+for _code in (*_BITS, "float4", "float8", "date", "time", "timestamp", "timestamptz", "interval"):
+    _define_distance(_code)

@@ -19,7 +19,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError, WrongObjectTypeError
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
@@ -107,6 +107,15 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
         """The tree of a query or a change of rows, or of the query in CREATE TABLE … AS."""
         tree = self.tree
         return tree if isinstance(tree, exp.Expr) else tree.query if isinstance(tree, CreateTableStatement) else None
+
+
+def with_prepared_query(text: str, tree: CreateTableStatement, query: ParsedStatement) -> ParsedStatement:
+    """Return CREATE TABLE … AS with the query in place of its EXECUTE.  Raises WrongObjectTypeError, FeatureNotSupportedError."""
+    if not isinstance(query.tree, exp.Query | exp.Values):
+        raise WrongObjectTypeError("prepared statement is not a SELECT")
+    if query.as_of is not None:
+        raise FeatureNotSupportedError("AS OF SYSTEM TIME is only supported in queries")
+    return msgspec.structs.replace(query, text=f"{text}: {query.text}", tree=msgspec.structs.replace(tree, query=query.tree, call=None))
 
 
 def position_of(node: exp.Expr | None) -> int | None:

@@ -1,10 +1,11 @@
-"""The bodies of crosstab and connectby, of the extension tablefunc.
+"""The bodies of crosstab and connectby, of the extension tablefunc, and of ts_stat.
 
 Invariants:
 - Their queries run with the rights of the caller, only read, and see the rows as the calling statement does.
 - As in PostgreSQL, values are compared by their texts, and get the types of the result from these.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from itertools import groupby
 from operator import itemgetter
@@ -18,6 +19,7 @@ from dsdb.sql.functions.memory_limits import check_items, check_length
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql.queries import dynamic_statements
 from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.types.search.documents import lexemes_of
 from dsdb.sql.types.sql_type import INT, TEXT, UNKNOWN, SqlType
 from dsdb.sql.types.text_format import text_reader, text_writer
 
@@ -37,6 +39,8 @@ class TableFunctionBody:
         table = _Table(frame, self._types)
         if self._name == "connectby":
             await _walk_tree(table, arguments)
+        elif self._name == "ts_stat":
+            await _count_lexemes(table, frame, *arguments)
         elif len(arguments) == 2 and isinstance(arguments[1], str):
             await _pivot_by_category(table, *arguments)
         else:
@@ -158,3 +162,20 @@ async def _walk_tree(table: _Table, arguments: Sequence[Any]) -> None:
             types, rows = await table.query(query, own)
             table.check_types(types[:2] if rows else ())
             pending += [(row[0], row[1], level + 1) for row in reversed(rows) if row[0] is not None]
+
+
+async def _count_lexemes(table: _Table, frame: Frame, source: str, letters: str = "") -> None:
+    """List each lexeme with the numbers of its documents and of its occurrences.  letters: the weights that count, if not all do."""
+    types, rows = await table.query(source)
+    if [each.base.general_name for each in types] != ["tsvector"]:
+        raise InvalidParameterError("ts_stat query must return one tsvector column")
+    weights = {weight for weight, cases in enumerate(("Dd", "Cc", "Bb", "Aa")) if any(each in letters for each in cases)}
+    documents, entries = Counter[str](), Counter[str]()
+    for (document,) in rows:
+        for lexeme, places in lexemes_of(document or "").items():
+            if count := sum(weight in weights for _, weight in places) if weights else len(places) or 1:
+                documents[lexeme] += 1
+                entries[lexeme] += count
+        await frame.pause(0)
+    for lexeme, count in documents.items():
+        table.add([lexeme, str(count), str(entries[lexeme])])

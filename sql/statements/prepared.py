@@ -1,4 +1,4 @@
-"""PREPARE, DEALLOCATE and EXECUTE.  The executor replaces an EXECUTE, also under EXPLAIN, by the prepared statement and its parameters.
+"""PREPARE, DEALLOCATE and EXECUTE.  The executor replaces an EXECUTE, also in another statement, by the prepared one and its parameters.
 
     PREPARE q AS SELECT … WHERE id = $1
     EXECUTE q(1 + 1)                        ─▶  SELECT … WHERE id = $1, with $1 = 2
@@ -26,7 +26,8 @@ from dsdb.sql.errors import (
     UndefinedParameterError,
     UndefinedPreparedStatementError,
 )
-from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
+from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement, with_prepared_query
+from dsdb.sql.parse.schema.tables import CreateTableStatement
 from dsdb.sql.parse.session.calls import DeallocateStatement, ExecuteStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transaction_status import TransactionStatus
@@ -43,7 +44,7 @@ from dsdb.sql.types.times.clock import read_by_clock
 
 PREPARED_MAX = 10_000
 """Prepared statements of one session."""
-CALLS = (ExecuteStatement, ExplainStatement)
+CALLS = (ExecuteStatement, ExplainStatement, CreateTableStatement)
 """Statements that may call a prepared one."""
 
 
@@ -111,7 +112,7 @@ async def resolve_execute(
     """
     tree = statement.tree
     explained = tree if isinstance(tree, ExplainStatement) else None
-    call = tree if explained is None else explained.statement.tree
+    call = tree.call if isinstance(tree, CreateTableStatement) else tree if explained is None else explained.statement.tree
     if not isinstance(call, ExecuteStatement) or session.status is TransactionStatus.FAILED:
         return None
     prepared = session.prepared.get(call.name)
@@ -123,6 +124,8 @@ async def resolve_execute(
     if call.arguments and len(parameters) != statement.parameters:
         raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
     values = await _arguments(services, session, call, prepared, parameters) if call.arguments else ()
+    if isinstance(tree, CreateTableStatement):
+        return PreparedCall(statement=with_prepared_query(statement.text, tree, exact(prepared.statement)), parameters=values, columns=None)
     if explained is None:
         return PreparedCall(statement=prepared.statement, parameters=values, columns=prepared.columns)
     text = f"EXPLAIN {explained.options} {prepared.statement.text}"  # the key of its plan

@@ -37,6 +37,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import (
+    BitLengthError,
     DatatypeMismatchError,
     FeatureNotSupportedError,
     NumericOutOfRangeError,
@@ -55,7 +56,7 @@ from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.array_format import text_of_items
-from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, stored_type
+from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, array_of, stored_type
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Datum
 
@@ -245,8 +246,8 @@ class StatementBinder:
         if column is not None:
             try:
                 return self.bind_assignment(node, scope, column, use.value)
-            except (NumericOutOfRangeError, StringTruncationError):
-                if use is not Use.DEFAULT or not (column.type.is_numeric or column.type.is_text):
+            except (NumericOutOfRangeError, StringTruncationError, BitLengthError):
+                if use is not Use.DEFAULT:
                     raise
             return self._overflowing_default(node, scope, column.type.evaluated)
         if use is Use.TTL:
@@ -257,7 +258,8 @@ class StatementBinder:
         """Bind a constant that does not fit its column without folding the cast.  As in PostgreSQL, only the writes that use it fail."""
         with self.formats():
             bound = bind_scalar(node, scope, self.context.within(Use.DEFAULT.value))
-            return cast_of(coerce(bound, type_.plain) if bound.type.name is UNKNOWN.name else bound, type_)
+            plain = type_.plain if type_.element is None else array_of(type_.element.plain)
+            return cast_of(coerce(bound, plain) if bound.type.name is UNKNOWN.name else bound, type_)
 
     def bind_domain_check(self, text: str, value: SqlType) -> Scalar:
         """Bind the stored text of a domain's constraint, in which the value is the column TESTED of a type."""

@@ -22,7 +22,7 @@ from dsdb.sql.bind.definitions.tables import (
 )
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
-from dsdb.sql.errors import InvalidObjectDefinitionError, SqlError, SqlSyntaxError, WrongObjectTypeError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, SqlError, SqlSyntaxError, WrongObjectTypeError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.partitions import PartitionBy
 from dsdb.sql.parse.schema.storage import StorageParameter
@@ -58,6 +58,8 @@ class CreateInvalidTable(msgspec.Struct, frozen=True, kw_only=True):
 
 def bind_create_table(statement: CreateTableStatement, binder: StatementBinder) -> CreateTable | CreateInvalidTable:
     """Bind CREATE TABLE.  Raises SqlErrors."""
+    if statement.call is not None:
+        raise FeatureNotSupportedError("CREATE TABLE ... AS EXECUTE must be a statement of its own")
     name = checked_parts(statement.name, binder, is_temporary=statement.is_temporary)
     query = None if statement.query is None else binder.bind_stored_rows(statement.query)
     try:

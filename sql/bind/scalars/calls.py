@@ -312,6 +312,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     ),
     **dict.fromkeys(SET_FUNCTIONS, bind_set_call),
     **dict.fromkeys(sorted(set(EXTENSIONS["tablefunc"].functions.split()) - SET_FUNCTIONS.keys()), _refuse_outside_from),
+    "ts_stat": _refuse_outside_from,
 }
 
 

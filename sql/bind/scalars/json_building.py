@@ -17,7 +17,7 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, require_equality, with_blanks
 from dsdb.sql.bind.scalars.database_order import sorted_value
 from dsdb.sql.bind.scalars.overloads import make_call, without_longer_cast
-from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
+from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row, make_row
 from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
@@ -151,15 +151,25 @@ JSON_AGGREGATES = frozenset({"json_agg", "jsonb_agg", "json_object_agg", "jsonb_
 def distinct_aggregate(
     name: str, arguments: Sequence[exp.Expr], order: exp.Expr | None, pieces: Sequence[Scalar], binder: Binder
 ) -> Scalar:
-    """Bind json_agg(DISTINCT value [ORDER BY value]), whose values are sorted.  pieces: that of a value, and the separator."""
+    """Bind an aggregate of JSON with DISTINCT, whose values or members are sorted.  pieces: that of a value, and the separator."""
     items = [] if order is None else order.expressions
-    if "object" in name or len(arguments) != 1 or any(item.this != arguments[0] for item in items):
+    if "object" in name and all(map(_is_ascending_by, items, arguments)) and len(items) <= len(arguments):
+        member = make_row([_distinct_value(each, binder) for each in arguments])
+        return make_call(name, [pieces[0], _text(", " if name in JSON_AGGREGATES else ""), member, _text("ASC")], None)
+    if "object" in name or any(item.this != arguments[0] for item in items):
         raise FeatureNotSupportedError(f"this form of {name}(DISTINCT ...) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
     is_descending, nulls_first = [bool(items and items[0].args.get(word)) for word in ("desc", "nulls_first")]
     direction = ("DESC" if is_descending else "ASC") + (OTHER_NULLS if is_descending != nulls_first else "")
-    value = require_equality(binder.bind(arguments[0]))
-    value = sorted_value(coerce(value, TEXT) if is_unknown(value) else value)
-    return make_call(name, [*pieces, value, _text(direction)], None)
+    return make_call(name, [*pieces, _distinct_value(arguments[0], binder), _text(direction)], None)
+
+
+def _is_ascending_by(item: exp.Expr, argument: exp.Expr) -> bool:
+    return bool(item.this == argument and not item.args.get("desc") and not item.args.get("nulls_first"))
+
+
+def _distinct_value(argument: exp.Expr, binder: Binder) -> Scalar:
+    value = require_equality(binder.bind(argument))
+    return sorted_value(coerce(value, TEXT) if is_unknown(value) else value)
 
 
 def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, key_place: int | None = 0) -> list[Scalar]:

@@ -28,15 +28,13 @@ from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of, without_pare
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
-from dsdb.sql.types.sql_type import BOOL, DOUBLE, TEXT, UNKNOWN, TypeName, array_of
+from dsdb.sql.types.sql_type import BOOL, BYTEA, DOUBLE, TEXT, UNKNOWN, TypeName, array_of
 
 _ASSIGNMENT = CastContext.ASSIGNMENT
 
 
 _IMAGE_OPERATORS = {f"*{each}": each for each in Comparator if each not in NULL_SAFE_COMPARATORS}
 """The operators that compare rows by how they are stored, each with its comparison."""
-_UNINDEXED_OPERATORS = ("^@>", "^<@", "^~")
-"""Those that the extension ltree has for testing its indexes."""
 
 
 @rule(PrefixOperator)
@@ -50,8 +48,6 @@ def _bind_other_prefix(node: exp.Expr, binder: Binder) -> Scalar:
 @rule(exp.Operator)
 def _bind_operator(node: exp.Expr, binder: Binder) -> Scalar:
     name = symbol_of(node)
-    if name in _UNINDEXED_OPERATORS:
-        raise FeatureNotSupportedError(f"the operator {name} is not supported", hint=f"Use {name[1:]}.", position=position_of(node))
     if (found := _bind_quantified(name, node, binder)) is not None:
         return found
     if name == "<=>" and row_of(node.this) is not None:
@@ -160,6 +156,8 @@ def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> Scalar:
     if isinstance(pattern, exp.Any | exp.All):
         return _match_items(node, operand, binder.bind(_array_of_any(pattern).unnest()), position, every=isinstance(pattern, exp.All))
     operands = [with_blanks(operand), binder.bind(pattern)]
+    if escape is not None and operand.type == BYTEA:
+        operands[1], escape = make_call("like_escape", [operands[1], binder.bind_as(escape, BYTEA)], position), None
     if escape is not None:
         operands.append(constant(escape.name, TEXT) if escape.is_string else coerce(binder.bind(escape), TEXT))
     if isinstance(node, exp.SimilarTo):

@@ -40,6 +40,9 @@ def widened(node: Scalar) -> Scalar:
     """Return a node that computes the same without the limit.  Its written operands have been widened before."""
     if isinstance(node, And | Or | Not | Case):  # of BETWEEN, NOT IN and CASE a WHEN b
         return node.with_operands(list(map(widened, node.operands)))
+    if isinstance(node, Call) and node.name == "extract" and node.operands[1].type.has_date:
+        # It may be infinite.  That is too rare for `may_overflow`, which keeps a query from streaming.
+        return node.with_type(NUMERIC, nullable=node.is_nullable)
     if not may_overflow(node):
         return node
     if isinstance(node, Quantified):

@@ -181,7 +181,7 @@ _ALL = (
         "1.2",
         "data type for hierarchical tree-like structures",
         functions="subltree subpath nlevel index lca ltree2text text2ltree ltq_regex lt_q_regex",
-        operators="@ ?@> ?<@ ?~ ?@",
+        operators="@ ?@> ?<@ ?~ ?@ ^@> ^<@ ^~ ^?",
         operator_classes="ltree_ops gist_ltree_ops gist__ltree_ops",
     ),
     Extension(

@@ -80,7 +80,7 @@ _SIGNATURES = {
         array_sample(anyarray,int4):anyarray array_shuffle(anyarray):anyarray random_normal(float8,float8):float8
         pg_partition_ancestors(regclass):*regclass pg_partition_tree(regclass):*record pg_sleep_for(interval):void
         pg_create_logical_replication_slot(name,name,bool,bool):record pg_replication_slot_advance(name,pg_lsn):record
-        pg_control_checkpoint():record pg_control_system():record
+        pg_control_checkpoint():record pg_control_system():record ts_stat(text):*record ts_stat(text,text):*record
         dsdb_leaseholder(regclass):record dsdb_leaseholder(regclass,each...):record
         pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text normal_rand(int4,float8,float8):*float8""",
 }
@@ -88,7 +88,7 @@ _SIGNATURES = {
 _SINCE = dict.fromkeys(("dsdb_leaseholder", "pg_control_checkpoint", "pg_control_system", "pg_snapshot_xip", "txid_snapshot_xip"), 5)
 """Later functions get later oids, so that released ones keep theirs."""
 _SINCE |= dict.fromkeys(EXTENSIONS["tablefunc"].functions.split(), 5)
-_SINCE |= dict.fromkeys(NEWER_FUNCTIONS, 6)
+_SINCE |= dict.fromkeys((*NEWER_FUNCTIONS, "ts_stat"), 6)
 _SIGNATURE = re.compile(r"(\w+)\((.*?)(\.\.\.)?\):(\*?)(.+)")
 _TAKES_NULL = re.compile(r".*(_build_|populate_|_to_record).*|\w+(?<!multi)range|string_to_table|pg_collation_for|dsdb_leaseholder")
 _FIRST_OID = 8_000

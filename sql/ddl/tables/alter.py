@@ -262,7 +262,7 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
         case ValidateConstraint():
             validate_constraint(action, alteration)
         case AddIndexConstraint():
-            add_index_constraint(action, alteration)
+            await add_index_constraint(action, alteration)
         case AddIdentity():
             await add_identity(action, alteration)
         case SetIdentity():

@@ -11,7 +11,7 @@ from collections.abc import Sequence, Set
 
 import msgspec
 
-from dsdb.sql.bind.definitions.constraints import add_constraint, is_relation, primary_key_name
+from dsdb.sql.bind.definitions.constraints import add_constraint, is_relation, primary_key_name, ready_for_key
 from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.bind.definitions.sequences import row_id_sequence
 from dsdb.sql.bind.definitions.tables import ROW_ID, TableDefinition, read_addition
@@ -140,7 +140,7 @@ def _undefined(name: str, alteration: Alteration) -> UndefinedObjectError:
     return UndefinedObjectError(f'constraint "{name}" of relation "{alteration.table.name}" does not exist')
 
 
-def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> None:
+async def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> None:
     """Make a unique index a constraint, under the constraint's name."""
     table, name = alteration.table, action.name or action.index
     if table.partition_key is not None:
@@ -160,6 +160,9 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
         check_free(alteration, name)
         message = f'ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index "{index.name}" to "{name}"'
         alteration.notices.append(Notice(message))
+    if action.timing.is_deferrable:
+        await _replace_by_deferrable(index, name, action, alteration)
+        return
     if not action.is_primary:
         adopted = _replace(index, is_constraint=True, comment=None, index_comment=index.comment, other_nulls=())
         alteration.table = with_renamed_index(
@@ -178,6 +181,33 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
     )
     included = [table.column_by_id(each).name for each in index.stored]
     add_primary_key(alteration, name, key, index.buckets, index.parameters, included)
+
+
+async def _replace_by_deferrable(index: IndexDescriptor, name: str, action: AddIndexConstraint, alteration: Alteration) -> None:
+    """Build the index of a deferrable key anew, because its entries must allow duplicates."""
+    await drop_key_users(alteration, [index], f"index {index.name}", cascade=False)
+    table, alteration.reduced = [
+        _replace(each, indexes=tuple([other for other in each.indexes if other.index_id != index.index_id]))
+        for each in (alteration.table, alteration.reduced)
+    ]
+    if action.is_primary:
+        table = ready_for_key(table, name, [part.column_id for part in index.columns])
+    new = IndexDescriptor(
+        index_id=table.next_index_id,
+        name=name,
+        columns=tuple([IndexColumn(part.column_id) for part in index.columns]),
+        stored=index.stored,
+        nulls_distinct=index.nulls_distinct,
+        unique=False,
+        is_deferrable=True,
+        is_deferred=action.timing.is_deferred,
+        is_key=action.is_primary,
+        is_constraint=True,
+        tablespace_id=index.tablespace_id,
+        parameters=index.parameters,
+        index_comment=index.comment,
+    )
+    alteration.table = _replace(table, indexes=(*table.indexes, new), next_index_id=table.next_index_id + 1)
 
 
 def add_primary_key(

@@ -32,6 +32,7 @@ from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row, rows_of
+from dsdb.sql.types.builtin.numeric import InfiniteFieldError
 
 with deferrable_imports():
     from dsdb.sql.execute.duckdb_queries.select import batches_of
@@ -78,6 +79,8 @@ class Trials:
         trial = run.with_budget(budget)
         try:
             rows = await self._rows_of(trial, ALL)
+        except InfiniteFieldError:
+            raise  # DuckDB would fail too, perhaps too late to run the statement again
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError) as error:
             clear_frames(error)
             # DuckDB can use files, and copes with a joined value that is too wide for the key that it is looked up in.

@@ -6,7 +6,7 @@ from itertools import takewhile
 from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
-from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.registry import BY_NAME, define
 from dsdb.sql.types.builtin.ltree import LEVELS_MAX, checked_path, is_satisfied, labels_of, levels_of, terms_of
 from dsdb.storage.arrays import Array, lengths_of
 
@@ -138,5 +138,13 @@ def _define_functions() -> None:
     define("lca(ltree, ltree...) -> ltree", duckdb="{python}", evaluate=_common_ancestor)
 
 
+def _define_unindexed() -> None:
+    """Define each test again with ^ before its symbol.  No index serves these."""
+    tests = [each for symbol in ("@>", "<@", "~", "?", "@") for each in BY_NAME[symbol] if each.extension == "ltree"]
+    for each in tests:
+        define(f"^{each.name}({', '.join(each.arguments)}) -> {each.result} since=6", duckdb="{udf}", evaluate=each.evaluate)
+
+
 _define_operators()
 _define_functions()
+_define_unindexed()

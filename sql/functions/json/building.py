@@ -117,6 +117,10 @@ def _distinct_aggregate(call: PrintedCall) -> str:
     return _of_type(f"('[' || {distinct_pieces(call)} || ']')", call.result)
 
 
+def _distinct_object(call: PrintedCall) -> str:
+    return _of_type(f"('{{ ' || {distinct_pieces(call)} || ' }}')", call.result)
+
+
 def _of_type(text: str, result: SqlType) -> str:
     """Print a JSON text as a value of the result's type."""
     return (
@@ -159,6 +163,8 @@ def _define_aggregates() -> None:
         define(f"{code}_agg(text, text) -> {code}", duckdb=array, fold=of_items, kind=FunctionKind.AGGREGATE, strict=False)
         define(f"{code}_agg(text, text, each, text) -> {code}", duckdb=_distinct_aggregate, kind=FunctionKind.AGGREGATE, strict=False)
         define(f"{code}_object_agg(text) -> {code}", duckdb=object_, fold=of_members, kind=FunctionKind.AGGREGATE, strict=False)
+        signature = f"{code}_object_agg(text, text, each, text) -> {code} since=6"
+        define(signature, duckdb=_distinct_object, kind=FunctionKind.AGGREGATE, strict=False)
 
 
 _define_pieces()

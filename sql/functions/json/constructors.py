@@ -81,8 +81,8 @@ def _define_aggregate(name: str, code: str, enclose: Callable[[str], str]) -> No
     def of_distinct(call: PrintedCall) -> str:
         return f"{udf}({distinct_pieces(call)})"
 
-    if "object" not in name:
-        define(f"{name}(text, text, each, text) -> {code} since=4", duckdb=of_distinct, kind=FunctionKind.AGGREGATE, strict=False)
+    since = 6 if "object" in name else 4
+    define(f"{name}(text, text, each, text) -> {code} since={since}", duckdb=of_distinct, kind=FunctionKind.AGGREGATE, strict=False)
 
 
 def _gathered_array(text: str) -> str:

@@ -70,6 +70,14 @@ def _like_escape(pattern: str, escape: str) -> str:
     return re.sub(special, lambda found: "\\" + (found[1] if found.lastindex else "\\"), pattern, flags=re.DOTALL)
 
 
+def _bytes_like(data: bytes, pattern: bytes) -> bool:
+    return like(False)(data.decode("latin-1"), pattern.decode("latin-1"))
+
+
+def _bytes_like_escape(pattern: bytes, escape: bytes) -> bytes:
+    return _like_escape(pattern.decode("latin-1"), escape.decode("latin-1")).encode("latin-1")
+
+
 def _duckdb_like(operator: str, call: PrintedCall) -> str:
     """Print LIKE or ILIKE.  Only without ESCAPE does DuckDB search for the parts of a constant pattern, which is much faster."""
     text, pattern = call.operands
@@ -321,14 +329,11 @@ def _define_patterns() -> None:
         define(f"{name}(text, text) -> bool", duckdb=functools.partial(_duckdb_like, duckdb), evaluate=like(ignore))
         define(f"{name}(text, text, text) -> bool", duckdb=f"({{0}} {duckdb} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
     define("like(text, text) -> bool", duckdb=functools.partial(_duckdb_like, "LIKE"), evaluate=like(False), since=4)
-    define(
-        "~~(bytea, bytea) -> bool",
-        duckdb="{udf}",
-        evaluate=lambda *given: like(False)(*[data.decode("latin-1") for data in given]),
-        since=3,
-    )
+    for name, since in (("~~", 3), ("like", 6)):
+        define(f"{name}(bytea, bytea) -> bool", duckdb="{udf}", evaluate=_bytes_like, since=since)
     # PostgreSQL prints ESCAPE with this function.
     define("like_escape(text, text) -> text", duckdb="{udf}", evaluate=_like_escape, since=3)
+    define("like_escape(bytea, bytea) -> bytea", duckdb="{udf}", evaluate=_bytes_like_escape, since=6)
     define("~(text, text) -> bool", duckdb=_duckdb_matches, evaluate=matches(ignores_case=False))
     define("~*(text, text) -> bool", duckdb=_duckdb_matches_any_case, evaluate=matches(ignores_case=True))
     define("regexp_like(text, text) -> bool", duckdb=_duckdb_matches, evaluate=regexp_like)

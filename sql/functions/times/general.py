@@ -3,6 +3,7 @@
 Invariants:
 - Functions of a TIMESTAMPTZ use UTC.  The binder converts their arguments to the session's time zone, if that is another.
 - extract() returns a DECIMAL whose scale depends on the field, date_part() returns the same value as a double.
+- Only a plain DECIMAL holds infinity.  So extract() of an infinite time makes its statement run again with wide_numerics.
 
 Not here: time zones (`time_zones`).
 """
@@ -19,7 +20,7 @@ from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infi
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
 from dsdb.sql.text.characters import ascii_lower, split_at_blanks
-from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.builtin.numeric import EXACT, InfiniteFieldError
 from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of, once
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 from dsdb.sql.types.times.calendar import (
@@ -44,7 +45,7 @@ FRACTIONS = {"second": 6, "milliseconds": 3, "epoch": 6}
 """Digits after the point of each field that has a fraction."""
 _GROWING = frozenset({"year", "decade", "century", "millennium", "isoyear", "epoch", "julian"})
 """The fields that are infinite for an infinite time.  The others repeat, and are NULL."""
-_NO_INFINITY = "EXTRACT of an infinite time is supported only for a literal; date_part returns infinity"
+_DUCKDB_INFINITE_FIELD = f"error('[22003] {InfiniteFieldError.MESSAGE}')"
 
 
 def field_named(name: str) -> str:
@@ -239,7 +240,7 @@ def _field_function(function: Callable[[str, Any], Decimal], types: Sequence[Sql
         if field_named(field) not in _GROWING:
             return None
         if result.precision is not None:
-            raise FeatureNotSupportedError(_NO_INFINITY)
+            raise InfiniteFieldError(InfiniteFieldError.MESSAGE)
         return sign * (math.inf if result == DOUBLE else Decimal("Infinity"))
 
     return evaluate
@@ -263,6 +264,8 @@ def _duckdb_field(field: str, name: TypeName, result: SqlType, moment: str) -> s
         value = f"utc_timestamp({value})"
     elif name is TypeName.DATE and result.name is TypeName.DOUBLE:
         value = f"CAST({value} AS TIMESTAMP)"
+    if field == "julian" and result != DOUBLE:
+        value = f"(CASE WHEN isinf({moment}) THEN {_DUCKDB_INFINITE_FIELD} ELSE {value} END)"
     if field == "julian":
         return (
             f"""CAST("py plain extract(text,timestamp)"('julian', CAST({value} AS TIMESTAMP)) AS {result.definition.duckdb_type(result)})"""
@@ -286,7 +289,7 @@ def _duckdb_field(field: str, name: TypeName, result: SqlType, moment: str) -> s
     finite = f"CAST({exact} AS {'DOUBLE' if result == DOUBLE else duckdb_name(result)})"
     if field not in _GROWING or name in (TypeName.TIME, TypeName.INTERVAL):
         return finite
-    infinite = f"CAST(CAST({moment} AS VARCHAR) AS DOUBLE)" if result == DOUBLE else f"error('[0A000] {_NO_INFINITY}')"
+    infinite = f"CAST(CAST({moment} AS VARCHAR) AS DOUBLE)" if result == DOUBLE else _DUCKDB_INFINITE_FIELD
     return f"(CASE WHEN isinf({moment}) THEN {infinite} ELSE {finite} END)"
 
 

@@ -27,11 +27,12 @@ class AddConstraint(msgspec.Struct, frozen=True):
 
 
 class AddIndexConstraint(msgspec.Struct, frozen=True, kw_only=True):
-    """ADD [CONSTRAINT name] UNIQUE | PRIMARY KEY USING INDEX index."""
+    """ADD [CONSTRAINT name] UNIQUE | PRIMARY KEY USING INDEX index [DEFERRABLE …]."""
 
     name: str | None
     index: str
     is_primary: bool
+    timing: Timing
 
 
 class DropColumn(msgspec.Struct, frozen=True, kw_only=True):

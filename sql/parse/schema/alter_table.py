@@ -205,10 +205,8 @@ def _add(parser: Parser) -> AddColumn | AddConstraint | AddIndexConstraint | Set
             )
         return AddConstraint(take_constraint(parser, name))
     index = parser.word(NO_NAME)
-    if DEFERRABLE in take_marks(parser, "PRIMARY KEY" if is_primary else "UNIQUE", DEFERRABLE):
-        hint = "Add the constraint with its columns, and drop the index."
-        raise FeatureNotSupportedError("an existing index cannot become a DEFERRABLE constraint", hint=hint)
-    return AddIndexConstraint(name=name, index=index, is_primary=is_primary)
+    timing = timing_of(take_marks(parser, "PRIMARY KEY" if is_primary else "UNIQUE", DEFERRABLE))
+    return AddIndexConstraint(name=name, index=index, is_primary=is_primary, timing=timing)
 
 
 def _switch(parser: Parser) -> AlterAction | None:

@@ -123,8 +123,9 @@ def parse_alter_database(parser: Parser, name: ObjectName) -> AlterDatabaseState
         return parse_configure(parser, "DATABASE", name.parts)
     if tablespace := take_tablespace(parser, "SET"):
         return AlterDatabaseStatement(name=str(name), flags=DatabaseFlags(), tablespace=tablespace)
-    if parser.peek() == "REFRESH":
-        raise FeatureNotSupportedError("ALTER DATABASE ... REFRESH COLLATION VERSION is not supported")
+    if parser.take("REFRESH", "COLLATION", "VERSION"):
+        # A database has no version to refresh: each index records its own.
+        return AlterDatabaseStatement(name=str(name), flags=DatabaseFlags(), tablespace="")
     if parser.peek() in ("SET", "RESET"):
         return AlterRoleStatement(name=None, database=str(name), setting=take_setting_clause(parser))
     given = _take_options(parser, "ALTER", _ALTERABLE)

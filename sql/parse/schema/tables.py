@@ -29,6 +29,7 @@ from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.partitions import BoundClause, PartitionBy, take_bound, take_partition_by
 from dsdb.sql.parse.schema.sequences import SequenceOptions, take_always, take_identity
 from dsdb.sql.parse.schema.storage import Persistence, StorageParameter, take_access_method, take_tablespace, take_with, take_with_data
+from dsdb.sql.parse.session.calls import ExecuteStatement, parse_execute
 from dsdb.sql.text.keywords import word_set
 
 _LIKE_OPTIONS = ("COMMENTS", "COMPRESSION", "CONSTRAINTS", "DEFAULTS", "GENERATED", "IDENTITY", "INDEXES", "STATISTICS", "STORAGE")
@@ -110,6 +111,8 @@ class CreateTableStatement(msgspec.Struct, frozen=True, kw_only=True):
     on_commit: str = ""
     tablespace: str = ""
     query: exp.Expr | None = None
+    call: ExecuteStatement | None = None
+    """After AS.  The executor replaces it by the prepared query."""
     has_data: bool = True
     partition_by: PartitionBy | None = None
     parent: TableName = ()
@@ -145,7 +148,8 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
     parameters = () if parser.take("WITHOUT", "OIDS") else take_with(parser)
     on_commit = _on_commit(parser, is_temporary=persistence.is_temporary(name))
     tablespace = take_tablespace(parser)
-    query = _query(parser) if elements is None else None
+    call = parse_execute(parser) if elements is None and parser.take("AS", "EXECUTE") else None
+    query = _query(parser) if elements is None and call is None else None
     return CreateTableStatement(
         name=name,
         is_temporary=persistence.is_temporary(name),
@@ -157,7 +161,8 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
         on_commit=on_commit,
         tablespace=tablespace,
         query=query,
-        has_data=query is None or take_with_data(parser),
+        call=call,
+        has_data=elements is not None or take_with_data(parser),
         partition_by=partition_by,
         parent=parent,
         bound=bound,
@@ -184,8 +189,6 @@ def _on_commit(parser: Parser, *, is_temporary: bool) -> str:
 def _query(parser: Parser) -> exp.Expr:
     if not parser.is_at("SELECT") and not parser.is_at("(", "SELECT"):
         parser.expect("AS")
-    if parser.peek() == "EXECUTE":
-        raise FeatureNotSupportedError("CREATE TABLE ... AS EXECUTE is not supported", position=parser.position())
     return parser.query()
 
 

@@ -59,7 +59,7 @@ def parse_do(parser: Parser) -> DoStatement:
 
 def parse_execute(parser: Parser) -> ExecuteStatement:
     """Parse EXECUTE."""
-    return ExecuteStatement(name=parser.word(), arguments=tuple(parser.wrapped_list(parser.scalar)) if parser.peek() else ())
+    return ExecuteStatement(name=parser.word(), arguments=tuple(parser.wrapped_list(parser.scalar)) if parser.peek() == "(" else ())
 
 
 def parse_deallocate(parser: Parser) -> DeallocateStatement:

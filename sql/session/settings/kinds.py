@@ -168,6 +168,12 @@ def _only(value: str, description: str, type_: str = "string", words: tuple[str,
     return Setting(value, description, type_, words=words, read=str.upper if value.isupper() else str.lower, allowed=(value,))
 
 
+def _locale(names: str, description: str) -> Setting:
+    """Return a setting that is always C.  names: a pattern of the locales that have the same formats, and so stand for C."""
+    pattern = rf"(?ai)({names})(\.UTF-?8)?"
+    return Setting("C", description, read=lambda text: "C" if re.fullmatch(pattern, text) else text, allowed=("C",))
+
+
 def _listed(text: str, description: str) -> Iterator[tuple[str, Setting]]:
     """Read settings as `constants` writes them."""
     for word in split_at_blanks(text):
@@ -263,9 +269,9 @@ SETTINGS: Mapping[str, Setting] = {
     "lc_collate": Setting("C", "Order of text.", is_fixed=True, is_newer=False),
     "lc_ctype": Setting("C.UTF-8", "Letters of text.", is_fixed=True, is_newer=False),
     "lc_messages": Setting("C", "Language of messages: always English.", read=_language),
-    "lc_monetary": _only("C", "How money and to_char write currencies."),
-    "lc_numeric": _only("C", "How to_char writes numbers."),
-    "lc_time": _only("C", "How to_char writes months and days."),
+    "lc_monetary": _locale("C|POSIX", "How money and to_char write currencies."),
+    "lc_numeric": _locale("C|POSIX|en_US", "How to_char writes numbers."),
+    "lc_time": _locale("C|POSIX|en_US", "How to_char writes months and days."),
     "lock_timeout": _timeout("Milliseconds that a statement may wait for a lock; 0: no limit."),
     "log_min_duration_statement": Setting(
         "-1", "The node logs statements that take so many milliseconds; -1: none. For superusers.", "integer", "ms", least=-1

@@ -64,6 +64,12 @@ class NanError(FeatureNotSupportedError):
         super().__init__(message, hint=hint)
 
 
+class InfiniteFieldError(NumericOutOfRangeError):
+    """A field of a time is infinite, which a NUMERIC(p, s) cannot be."""
+
+    MESSAGE = f"EXTRACT of an infinite time needs the setting {WIDE_NUMERICS} here; date_part does not"
+
+
 def is_nan_error(error: BaseException) -> TypeGuard[FeatureNotSupportedError]:
     """Tell whether an error is a NanError, or was one in DuckDB or at another node."""
     return isinstance(error, NanError) or (isinstance(error, FeatureNotSupportedError) and error.message == NanError.MESSAGE)
@@ -77,7 +83,8 @@ def too_many_digits(message: str = "numeric field overflow") -> NumericOutOfRang
 def remedying_setting(error: BaseException) -> str | None:
     """Return the setting that may prevent an error of a NUMERIC(p, s), also of DuckDB or another node; None for other errors."""
     if isinstance(error, NumericOutOfRangeError):
-        return WIDE_NUMERICS if error.hint == _WIDENING_HINT or (error.detail or "").startswith(_LARGEST_FIELD) else None
+        is_too_long = error.hint == _WIDENING_HINT or (error.detail or "").startswith(_LARGEST_FIELD)
+        return WIDE_NUMERICS if is_too_long or error.message == InfiniteFieldError.MESSAGE else None
     return "allow_nan" if is_nan_error(error) else None
 
 

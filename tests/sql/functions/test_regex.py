@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, InvalidRegularExpressionError, ProgramLimitError, SqlError
+from dsdb.sql.errors import InvalidParameterError, InvalidRegularExpressionError, ProgramLimitError, SqlError
 from dsdb.sql.functions.texts.patterns import automata, groups, matchers, translation
 from dsdb.sql.functions.texts.regex import regexp_like, regexp_replace, regexp_substring
 
@@ -76,7 +76,7 @@ def test_matches_agree_with_postgres() -> None:
         ("((a{255}){255}){255}", "", InvalidRegularExpressionError),
         ("(" * 2_000 + ")" * 2_000, "", InvalidRegularExpressionError),
         (r"\x7fffffff", "", InvalidRegularExpressionError),
-        ("[[.hyphen.]]", "", FeatureNotSupportedError),
+        ("[[.dash.]]", "", InvalidRegularExpressionError),
     ],
 )
 def test_wrong_patterns_and_options_are_refused(pattern: str, options: str, error: type[SqlError]) -> None:

@@ -227,5 +227,5 @@ SELECT 2
 
 CREATE UNIQUE INDEX i ON p (id); ALTER TABLE p ADD UNIQUE USING INDEX i DEFERRABLE;
 ---
-0A000 an existing index cannot become a DEFERRABLE constraint
-hint: Add the constraint with its columns, and drop the index.
+CREATE INDEX
+ALTER TABLE

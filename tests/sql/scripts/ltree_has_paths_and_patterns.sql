@@ -81,5 +81,6 @@ SELECT subpath('a.b', 2);
 
 SELECT 'a'::ltree ^@> 'a.b';
 ---
-0A000 the operator ^@> is not supported
-hint: Use @>.
+?column?
+t
+SELECT 1

@@ -139,9 +139,14 @@ Infinity | Infinity | NULL | NULL | NULL
 -Infinity | -Infinity | NULL | NULL | NULL
 SELECT 3
 
+# Executors differ: a query that DuckDB streams cannot run again.
 SELECT extract(year FROM t::date) FROM spelled WHERE id > 7;
 ---
-0A000 EXTRACT of an infinite time is supported only for a literal; date_part returns infinity
+extract
+2021
+Infinity
+-Infinity
+SELECT 3
 
 SELECT extract(epoch FROM interval '1000000000 days' * id) FROM spelled WHERE id < 3 ORDER BY id;
 ---

@@ -82,7 +82,7 @@ def _extension_of_overload(name: str, types: tuple[SqlType, ...]) -> str | None:
     """Return the extension of a function or operator for some types, other than citext."""
     items = [type_.element or type_ for type_ in types]
     found = next((item.definition.extension for item in items if item.definition.extension and not item.is_text), None)
-    if (found is None and not any(type_.is_array for type_ in types)) or name not in BY_NAME:
+    if (found is None and name != "<->" and not any(type_.is_array for type_ in types)) or name not in BY_NAME:
         return None
     try:
         overload = choose(name, types)

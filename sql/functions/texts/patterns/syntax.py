@@ -7,7 +7,7 @@ is ignored, a letter stands for its lower and its upper case.  So `s` does not m
 import re
 from typing import NamedTuple
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidRegularExpressionError
+from dsdb.sql.errors import InvalidRegularExpressionError
 from dsdb.sql.functions.texts.patterns.classes import NAMES, SHORT_NAMES, both_cases, other_cases, tester
 from dsdb.sql.functions.texts.patterns.nodes import (
     ANY_CHAR,
@@ -26,6 +26,7 @@ from dsdb.sql.functions.texts.patterns.nodes import (
     series,
 )
 from dsdb.sql.functions.texts.patterns.options import FLAGS, Options, in_advanced_syntax
+from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.text.pattern_letters import without_letters
 
 REPEATS_MAX = 255
@@ -43,7 +44,23 @@ _COMMENTS = re.compile(r"(?:\(\?#[^)]*\)?)*")
 _OPENING = re.compile(r"\?(?::|<?[=!])")
 _DIGITS = re.compile(r"[1-9][0-9]{0,8}")
 _CLASS = re.compile(r"\[:([a-zA-Z<>]*):\]")
-_ELEMENT = re.compile(r"\[([.=])(.)\1\]", re.DOTALL)
+_ELEMENT = re.compile(r"\[([.=])(.*?)\1\]", re.DOTALL)
+_NAMED_RUNS = {
+    "\0": """NUL SOH STX ETX EOT ENQ ACK BEL/alert BS/backspace HT/tab LF/newline VT/vertical-tab FF/form-feed CR/carriage-return SO SI
+        DLE DC1 DC2 DC3 DC4 NAK SYN ETB CAN EM SUB ESC IS4/FS IS3/GS IS2/RS IS1/US space exclamation-mark quotation-mark number-sign
+        dollar-sign percent-sign ampersand apostrophe left-parenthesis right-parenthesis asterisk plus-sign comma hyphen/hyphen-minus
+        period/full-stop slash/solidus zero one two three four five six seven eight nine colon semicolon less-than-sign equals-sign
+        greater-than-sign question-mark commercial-at""",
+    "[": "left-square-bracket backslash/reverse-solidus right-square-bracket circumflex/circumflex-accent underscore/low-line grave-accent",
+    "{": "left-brace/left-curly-bracket vertical-line right-brace/right-curly-bracket tilde DEL",
+}
+"""POSIX's names of consecutive characters, by the first of them."""
+_NAMED_CODES = {
+    name: code
+    for first, run in _NAMED_RUNS.items()
+    for code, names in enumerate(split_at_blanks(run), ord(first))
+    for name in names.split("/")
+}
 _EDGE_NAMES = {"[[:<:]]": "m", "[[:>:]]": "M"}
 _EDGES = {"m": [(False, True)], "M": [(True, False)], "y": [(True, False), (False, True)], "Y": [(True, True), (False, False)]}
 """The constraints on words: whether there is a character of a word before the place, and whether there is one after it."""
@@ -275,9 +292,11 @@ class _Parser:
     def _bracket_code(self) -> int:
         if self._pattern.startswith(("[.", "[="), self._at):
             if (element := _ELEMENT.match(self._pattern, self._at)) is None:
-                raise FeatureNotSupportedError("names of characters in regular expressions are not supported", hint="Write the character.")
+                raise invalid_pattern("brackets [] not balanced")
+            if len(name := element[2]) != 1 and name not in _NAMED_CODES:
+                raise invalid_pattern("invalid collating element")
             self._at = element.end()
-            return ord(element[2])
+            return ord(name) if len(name) == 1 else _NAMED_CODES[name]
         self._at += 1
         char = self._pattern[self._at - 1]
         return self._escaped_code() if char == "\\" else ord(char)
