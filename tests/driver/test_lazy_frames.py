@@ -157,3 +157,38 @@ def test_dask_joins_small_and_streamed_partitions(connection: Connection) -> Non
 def test_dask_aligns_separate_computations_by_a_key(connection: Connection) -> None:
     lazy = connection.scan_dask("SELECT id, id AS n FROM t", partitions=2).set_index("id")
     assert lazy.persist().assign(some=lazy[lazy.n != 3].n).compute().some.fillna(0).tolist() == [1, 2, 0, 4]
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        lambda t: t.persist().assign(some=t[t.id > 2].id).some,
+        lambda t: t.assign(some=t[t.id > 2].persist().id).some,
+        lambda t: t.persist().assign(some=t[t.id > 2].repartition(npartitions=1).persist().id).some,
+        lambda t: t.id * 0 + t[t.id > 2].id.optimize(),
+        lambda t: t.persist().join(t[t.id > 2], rsuffix="2").id2,
+    ],
+)
+def test_dask_aligns_separate_computations_by_position(connection: Connection, step: Any) -> None:
+    assert step(connection.scan_dask("SELECT id FROM t")).compute().sort_index().fillna(0).tolist() == [0, 0, 3, 4]
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        lambda some, _: some.compute(),
+        lambda some, _: some.reset_index(drop=True).persist(),
+        lambda some, _: some.groupby("id").size().persist(),
+        lambda some, whole: some.merge(whole, on="id").persist(),
+    ],
+)
+def test_dask_pushes_filters_down_if_positions_do_not_count(connection: Connection, received: list[pa.RecordBatch], step: Any) -> None:
+    lazy = connection.scan_dask("SELECT id FROM t")
+    step(lazy[lazy.id > 2], lazy.persist())
+    assert list(map(len, received)) == [4, 2]
+
+
+def test_dask_refuses_to_align_two_reads_without_a_fixed_order(connection: Connection) -> None:
+    lazy = connection.scan_dask("SELECT DISTINCT id FROM t")
+    with pytest.raises(dsdb.NotSupportedError, match="another order"):
+        lazy.persist().assign(some=lazy[lazy.id > 2].id).compute()

@@ -5,6 +5,7 @@ Dask's public `dask.dataframe.from_map()` pushes down no filters, so this is an 
 Invariants:
 - Filters are pushed down only if each use of the rows leads to one, by steps that treat each row by itself, unlike `x > x.mean()`.
 - All uses get the condition in the same pass of the optimiser, because it changes the positions of the rows.
+- No filter is pushed down if another frame or a later computation may depend on those positions (`dask_positions`).
 - Dask may read columns separately and align them by position.  So columns are pushed down only if the rows come in the order of a key.
 """
 
@@ -35,8 +36,10 @@ from dask.dataframe.utils import clear_known_categories
 
 from dsdb.driver.frames.natural_frames import to_pandas
 from dsdb.driver.frames.natural_types import natural_batch, natural_schema
+from dsdb.driver.partitions.dask_positions import PositionUses
 from dsdb.driver.partitions.filters import MIRRORED, FilteredColumn, joined
 from dsdb.driver.partitions.reading import Descriptor, Reader, columns_by_name
+from dsdb.errors import error_of
 from dsdb.protocol.messages import Column
 from dsdb.sql.parse.session.result_partitions import parse_token
 
@@ -69,9 +72,12 @@ class _Source:
 
 
 class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
-    """Reads some columns of the rows that satisfy some conditions in SQL."""
+    """Reads some columns of the rows that satisfy some conditions in SQL.
 
-    _parameters: ClassVar[list[str]] = ["source", "columns", "conditions", "limit", "_partitions"]
+    may_renumber: filters may be pushed down.  The read remembers this, because only the first pass sees that `compute()` was called.
+    """
+
+    _parameters: ClassVar[list[str]] = ["source", "columns", "conditions", "limit", "may_renumber", "_partitions"]
 
     def __getitem__(self, key: Any) -> Any:
         # Dask would take a function for the name of a column.
@@ -103,11 +109,10 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
 
     def simplify_once(self, dependents: Any, simplified: Any) -> Any:
         """Take the condition of the filters above.  Dask's own hooks see only a direct parent."""
-        condition = self._new_condition(dependents)
-        return self if condition is None else self.substitute_parameters({"conditions": (*self.conditions, condition)})
+        return self.substitute_parameters(self._new_parameters(dependents))
 
     def _simplify_up(self, parent: Any, dependents: Any) -> Any:
-        if self._new_condition(dependents) is not None:
+        if self._new_parameters(dependents):
             return None
         if type(parent) is Loc and isinstance(parent.iindexer, nodes.Expr) and parent.cindexer is None:
             return nodes.Filter(parent.frame, parent.iindexer)  # Dask pushes no columns through `loc`
@@ -122,24 +127,37 @@ class ReadDsdb(nodes.PartitionsFiltered, BlockwiseIO):  # type: ignore[misc]
     def _tune_up(self, parent: Any) -> Any:
         return _Gathered(*self.operands) if type(parent) is Repartition and parent.operand("new_partitions") == 1 else None
 
-    def _new_condition(self, dependents: Any) -> str | None:
-        """Return a condition for the whole expression as it was when this pass began.  That is the first of all dependents."""
+    def _new_parameters(self, dependents: Any) -> dict[str, Any]:
+        """Return the changes for the whole expression as it was when this pass began.  That is the first of all dependents."""
         if not dependents:
-            return None
+            return {}
         root = next(iter(dependents.values()))[0]()
         # The expression keeps the answers, because each of its steps asks.
-        known: dict[str, str | None] = vars(root).setdefault("_dsdb_conditions", {})
+        known: dict[str, dict[str, Any]] = vars(root).setdefault("_dsdb_parameters", {})
         if self._name not in known:
-            conditions = [self._condition(each.operands[1], False) for each in self._filters(root)]
-            condition = joined(sorted(set(conditions), key=str), is_and=False)
-            known[self._name] = None if condition in self.conditions else condition
+            changes: dict[str, Any] = {"may_renumber": True} if not self.may_renumber and self._allows_renumbering(root) else {}
+            conditions = [self._condition(each.operands[1], False) for each in self._filters(root) if changes or self.may_renumber]
+            if (condition := joined(sorted(set(conditions), key=str), is_and=False)) not in (None, *self.conditions):
+                changes["conditions"] = (*self.conditions, condition)
+            known[self._name] = changes
         return known[self._name]
+
+    def _allows_renumbering(self, root: Any) -> bool:
+        """Tell whether an expression has filters that may change the positions of the rows.  Raises NotSupportedError."""
+        uses = PositionUses(root, self._reads(root))
+        if uses.meet_persisted and not self._absorb_projections:
+            message = "cannot align a persisted frame with a query whose rows may come in another order at each read"
+            raise error_of("0A000", message, hint="Derive both from the persisted frame, or call set_index() with a key first.")
+        return not uses.are_needed and bool(list(root.find_operations(_FILTERS)))
+
+    def _reads(self, root: Any) -> set[str]:
+        """Return the names of all reads of the source."""
+        return {each._name for each in root.find_operations(ReadDsdb) if each.source.name == self.source.name}
 
     def _filters(self, root: Any) -> list[Any]:
         """Return the filters through which all rows pass, if there are such."""
         # In this pass, Dask could turn some uses into another read, or another read into this one.
-        reads = {each._name for each in root.find_operations(ReadDsdb) if each.source.name == self.source.name}
-        if reads != {self._name} or self.limit is not None or list(root.find_operations((nodes.Partitions, _Gathered))):
+        if self._reads(root) != {self._name} or self.limit is not None or list(root.find_operations((nodes.Partitions, _Gathered))):
             return []
         dependents, steps, filters, todo = collect_dependents(root), {self._name: self}, {}, [self]
         while todo:
@@ -211,7 +229,7 @@ class _Gathered(nodes.Expr):  # type: ignore[misc]
 def dask_frame(reader: Reader, partitions: Sequence[Descriptor]) -> Any:
     """Make the frame.  Raises ProgrammingError."""
     source = _Source(reader, partitions)
-    return new_collection(ReadDsdb(source, list(source.columns), (), None, None))
+    return new_collection(ReadDsdb(source, list(source.columns), (), None, False, None))
 
 
 def _is_by_row(step: Any) -> bool:
