@@ -590,7 +590,12 @@ def _render_in_items(operand: Scalar, items: Any, *, is_negated: bool) -> str:
 
 def _render_case(node: Case) -> str:
     branches = " ".join(f"WHEN {_render_condition(when)} THEN {render(value)}" for when, value in node.branches)
-    return f"(CASE {branches} ELSE {render(node.default)} END)"
+    return _compacted(f"(CASE {branches} ELSE {render(node.default)} END)", [*[value for _, value in node.branches], node.default])
+
+
+def _compacted(choice: str, values: Sequence[Scalar]) -> str:
+    """Drop the unused items from a choice among arrays.  DuckDB copies those of all rows for each branch, so nested choices double them."""
+    return f"({choice}[:])" if sum([each.type.is_array and not is_constant(each) for each in values]) > 1 else choice
 
 
 def _render_cast(node: Cast) -> str:
@@ -713,7 +718,7 @@ _RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {
     IsNull: lambda node: f"({render(node.operands[0])} IS NULL)",
     InList: _render_in,
     Case: _render_case,
-    Coalesce: lambda node: duckdb_coalesce(node, render),
+    Coalesce: lambda node: _compacted(duckdb_coalesce(node, render), node.operands),
     Let: _render_let,
     Cast: _render_cast,
     AggregateCall: _render_aggregate,

@@ -29,6 +29,7 @@ def checker() -> Iterator[Checker]:
         ("(□ * int4_0)", "int4", "lateral"),
         ("coalesce(□, numeric_0)", "numeric", "lateral"),
         ("CASE text_0 WHEN text_0 THEN □ END", "text", "with"),
+        ("CASE WHEN k = 1 THEN □ ELSE int4s_0 END", "int4[]", "sub-queries"),
         ("(□ IN (true, false))", "bool", "lateral"),
         pytest.param("(int4s_0 BETWEEN int4s_0 AND □)", "int4[]", "group", marks=pytest.mark.long),
         ("jsonb_path_match_tz(jsonb_0, text_0, □, bool_0)", "jsonb", "output"),
