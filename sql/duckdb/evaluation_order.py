@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from dsdb.sql.duckdb.large_values import large_values_in_text
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import DUCKDB_NAMES
-from dsdb.sql.ir.properties import is_draw, is_harmless, is_volatile, origin_of
+from dsdb.sql.ir.properties import is_draw, is_harmless, is_volatile, needs_guard, origin_of
 from dsdb.sql.ir.relational import Block, Quantified, Query, Select, SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import find_relations, has_node, has_query, nodes_in, relations_in, rewritten
 from dsdb.sql.ir.scalars import (
@@ -39,6 +39,8 @@ from dsdb.sql.ir.scalars import (
     Scalar,
     case_of,
     comparator_of,
+    conjuncts_of,
+    connected,
     constant,
     duckdb_text,
     flattened,
@@ -46,6 +48,7 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.ir.sharing import is_evaluated_apart
 from dsdb.sql.types.duckdb_operands import invoked
+from dsdb.sql.types.sql_type import BOOL
 
 COPIED_GUARD_CHARS_MAX = 500
 """A lambda names a longer guard, if the operands after it can stand in the lambda's body."""
@@ -70,6 +73,22 @@ def has_guarded_query(query: Query) -> bool:
 
 def _is_lazy(node: Scalar) -> bool:
     return isinstance(node, Case | Coalesce | And | Or) or (isinstance(node, AggregateCall) and node.condition is not None)
+
+
+def in_written_order(condition: Scalar) -> Scalar:
+    """Keep DuckDB from testing a conjunct of WHERE or HAVING before its guards.  It moves comparisons behind all other conjuncts.
+
+    n % 3 > 0 AND 6 / n IN (2, 3)   ─▶   CASE WHEN n % 3 > 0 AND 6 / n IN (2, 3) THEN TRUE ELSE FALSE END
+    """
+    parts = conjuncts_of(condition)
+    plain = [each for each in parts if not any(map(_may_differ, own_nodes(each)))] if len(parts) > 1 else []
+    last = max([at for at, each in enumerate(plain) if at and needs_guard(each)], default=0)
+    if not last:
+        return condition
+    ordered = plain[: last + 1]
+    hidden = {id(each) for each in ordered if not (is_harmless(each) or _may_join(each))}
+    whole = case_of([(connected(And, ordered), constant(True, BOOL))], constant(False, BOOL), BOOL)
+    return connected(And, [whole, *[each for each in parts if id(each) not in hidden]])
 
 
 def duckdb_condition(node: And | Or, render: Render) -> str:

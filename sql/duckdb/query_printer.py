@@ -16,6 +16,7 @@ import pyarrow as pa
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.casts import duckdb_type
+from dsdb.sql.duckdb.evaluation_order import in_written_order
 from dsdb.sql.duckdb.large_values import duckdb_tables
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
 from dsdb.sql.functions.sort_keys import duckdb_equality_key, duckdb_sort_key
@@ -88,9 +89,9 @@ class QueryPrinter(NamedTuple):
             parts.append(f"ON ({', '.join(keys)})")
         parts.append(self._block(select, [f"{self.value(value)} AS {name}" for name, value in select.outputs]))
         clauses = {
-            "WHERE": select.where and self.condition(select.where),
+            "WHERE": select.where and self.condition(select.where if select.joins else in_written_order(select.where)),
             "GROUP BY": ", ".join(map(self._group_element, select.group)),
-            "HAVING": select.having and self.condition(select.having),
+            "HAVING": select.having and self.condition(in_written_order(select.having)),
             "ORDER BY": self.order(select.order),
             "LIMIT": select.limit and self.value(select.limit),
             "OFFSET": select.offset and self.value(select.offset),

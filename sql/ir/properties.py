@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 
 from dsdb.sql.functions.registry import FunctionKind, Volatility
 from dsdb.sql.ir.relational import Modify, Select, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.ir.rewriting import Tree, nodes_in, relations_in
+from dsdb.sql.ir.rewriting import Tree, column_names, nodes_in, relations_in
 from dsdb.sql.ir.scalars import (
     NULL_SAFE_COMPARATORS,
     AggregateCall,
@@ -187,6 +187,17 @@ def is_harmless(condition: Scalar) -> bool:
             return False
         pending += node.operands
     return True
+
+
+def needs_guard(condition: Scalar) -> bool:
+    """Tell whether a condition parses a column, divides by one, or takes its root or logarithm.  Other calls seldom fail."""
+    return any(_is_partial(node) and column_names(node.operands[-1:]) for node in own_nodes(condition))
+
+
+def _is_partial(node: Scalar) -> bool:
+    if isinstance(node, Cast):
+        return not node.type.is_text and (node.operands[0].type.is_text or node.operands[0].type.is_json)
+    return isinstance(node, Call) and node.name in ("/", "%", "div", "mod", "sqrt", "ln", "log", "log10")
 
 
 def _is_strict_comparison(node: Scalar) -> bool:

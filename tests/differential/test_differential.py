@@ -73,6 +73,30 @@ def test_both_executors_avoid_the_pitfalls(databases: Differences, kind: str, se
     assert not differences.counts["refused"]
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT count(*) FROM thirds WHERE (id % 3 > 0 AND id > 0 AND ((10.0 / k)::int > 1 OR (10.0 / k)::int < 0)) IS TRUE",
+        "SELECT count(*) FROM thirds WHERE id % 3 > 0 AND (s::int > 1 OR s::int < 0)",
+        "SELECT count(*) FROM (TABLE thirds LIMIT 300) q WHERE k > 0 AND s::int IN (1, 5)",
+        "SELECT id FROM thirds GROUP BY id HAVING max(k) > 0 AND max(s)::int IN (1, 5)",
+    ],
+)
+def test_a_comparison_guards_the_later_conjuncts(databases: Differences, text: str) -> None:
+    differences = Differences(databases.postgres, databases.ours)
+    differences.with_postgres(Query(text))
+    assert differences.counts == {"same": 2}, differences.found
+
+
+@pytest.mark.parametrize(("one", "other"), [("v", "nullif(v, 'a')"), ("x", "v")])
+def test_the_first_of_varchar_and_text_gives_the_type(databases: Differences, one: str, other: str) -> None:
+    differences = Differences(databases.postgres, databases.ours)
+    cases = f"CASE id WHEN 1 THEN {one} WHEN 2 THEN {other} END, CASE id WHEN 1 THEN {one} ELSE {other} END"
+    differences.with_postgres(Query(f"SELECT {cases}, coalesce(NULL, {one}, {other}), least({one}, {other}) FROM moments"))
+    differences.with_postgres(Query(f"SELECT {one} FROM moments UNION SELECT {other} FROM moments EXCEPT SELECT 'a'::text"))
+    assert differences.counts == {"same": 4}, differences.found
+
+
 @pytest.mark.parametrize("seeds", THREADED)
 def test_the_threads_of_duckdb_keep_the_order_of_rows(databases: Differences, seeds: range) -> None:
     differences = Differences(databases.postgres, databases.ours)

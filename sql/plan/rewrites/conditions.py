@@ -4,15 +4,13 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import has_volatile, is_harmless, is_same
-from dsdb.sql.ir.relational import Relational, Select, SubQuery, TableInput, own_nodes
+from dsdb.sql.ir.properties import has_volatile, is_harmless, is_same, needs_guard
+from dsdb.sql.ir.relational import Relational, Select, SubQuery, TableInput
 from dsdb.sql.ir.rewriting import column_names, has_query, rewritten
 from dsdb.sql.ir.scalars import (
     NULL_SAFE_COMPARATORS,
     And,
-    Call,
     Case,
-    Cast,
     Coalesce,
     ColumnRef,
     Comparator,
@@ -31,7 +29,7 @@ from dsdb.sql.ir.scalars import (
     negated,
 )
 from dsdb.sql.plan.rewrites.context import Context, changed
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.sql_type import BOOL, TEXT, VARCHAR, SqlType
 
 BRANCHES_MAX = 64
 """Longest OR, in branches, from which conditions are derived."""
@@ -89,9 +87,13 @@ def _folded(condition: Scalar, context: Context) -> Scalar:
                 return node
             return connected(Or if is_or else And, new) if new else constant(not is_or, BOOL)
         chosen = _of_case(node, context) if isinstance(node, Case) else _of_coalesce(node, context) if isinstance(node, Coalesce) else None
-        return _folded(chosen, context) if chosen is not None and chosen.type == node.type else None
+        return _folded(chosen, context) if chosen is not None and _has_type(chosen, node.type) else None
 
     return rewritten(condition, fold)
+
+
+def _has_type(value: Scalar, type_: SqlType) -> bool:
+    return value.type == type_ or (value.type, type_) == (TEXT, VARCHAR)
 
 
 def _of_case(node: Case, context: Context) -> Scalar | None:
@@ -219,13 +221,7 @@ def weakened(condition: Scalar, is_usable: Callable[[Scalar], bool]) -> Scalar |
 def _without_unguarded(parts: Sequence[Scalar | None]) -> list[Scalar]:
     """Return the conjuncts that can be tested alone.  None stands for one that is left out, and may be the guard of later ones."""
     gap = next((at for at, part in enumerate(parts) if part is None), len(parts))
-    return [part for at, part in enumerate(parts) if part is not None and (at < gap or not any(map(_needs_guard, own_nodes(part))))]
-
-
-def _needs_guard(node: Scalar) -> bool:
-    """Tell whether a node parses a column or divides by one.  Other calls seldom fail, and an index may depend on them."""
-    is_parsed = isinstance(node, Cast) and not node.type.is_text and (node.operands[0].type.is_text or node.operands[0].type.is_json)
-    return (is_parsed or (isinstance(node, Call) and node.name in ("/", "%"))) and bool(column_names(node.operands[-1:]))
+    return [part for at, part in enumerate(parts) if part is not None and (at < gap or not needs_guard(part))]
 
 
 def _is_plain(part: Scalar) -> bool:

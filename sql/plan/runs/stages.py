@@ -15,6 +15,7 @@ from dataclasses import replace
 import msgspec
 import pyarrow as pa
 
+from dsdb.sql.duckdb.evaluation_order import in_written_order
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.printer import DUCKDB, duckdb_output, duckdb_sql, with_shared_summands
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
@@ -135,7 +136,7 @@ def _needs_query(leaf: LeafPlan) -> bool:
 def _leaf_sql(leaf: LeafPlan, parameters: Sequence[Datum], scan: str, more: Sequence[str] = ()) -> str:
     """Print the query of a leaf.  scan: its FROM.  more: further conditions on the rows of that."""
     where = conjunction(leaf.filters)
-    conditions = more if where is None else [DUCKDB.condition(substitute_parameters(where, parameters)), *more]
+    conditions = more if where is None else [DUCKDB.condition(in_written_order(substitute_parameters(where, parameters))), *more]
     rows = f"{scan} WHERE {' AND '.join(conditions)}" if conditions else scan
     if leaf.partial is not None:
         return _partial_sql(leaf.partial, parameters, {leaf.input_name: f"SELECT * FROM {rows}"})
