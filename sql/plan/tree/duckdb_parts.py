@@ -24,7 +24,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
-from dsdb.sql.ir.scalars import Call, ColumnRef, Scalar, conjunction, conjuncts_of, constant, parameter
+from dsdb.sql.ir.scalars import Call, ColumnRef, Comparator, Scalar, comparator_of, conjunction, conjuncts_of, constant, parameter
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
     Adaptive,
@@ -44,7 +44,7 @@ from dsdb.sql.plan.operators import (
     Window,
     walk_plan,
 )
-from dsdb.sql.plan.tree.scalars import is_immediate, projected
+from dsdb.sql.plan.tree.scalars import is_correlated, is_immediate, projected
 from dsdb.sql.plan.tree.scans import NARROW_COLUMNS, WHOLE_TABLE_COST, key_columns, own_read
 from dsdb.sql.plan.tree.scope import DuckdbOnlyError, Executor, OwnRead, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor
@@ -100,7 +100,7 @@ def duckdb_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
     names = query.columns
     if columns is None:
         columns = [ResultColumn(name, scope.planning.types.get(name, BOOL)) for name in names]
-    planning, is_correlated = scope.planning, scope.count > scope.planning.parameter_count
+    planning = scope.planning
     sources = [planning.sources[name] for name in sorted({table.name for table in find_relations(query, TableInput)})]
     indexed = [each for each in sources if each.is_stored and each.table.indexes and each.conditions() and planning.options.uses_indexes]
     reads = [(source, own_read(source, scope)) for source in indexed if source.tree is None]
@@ -112,7 +112,7 @@ def duckdb_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
         estimate=estimate,
         results=tuple(columns),
         stages=cache(partial(_stages, query, scope, tuple(columns), index_ids)),
-        is_correlated=is_correlated,
+        is_correlated=scope.count > planning.parameter_count,
         searches=tuple([search for source, read in reads if may_search and (search := _key_search(source, read)) is not None]),
     )
 
@@ -225,7 +225,7 @@ def as_in_duckdb(plan: Operator, node: Query | Item, query: Query, scope: Scope)
 
 def _duckdb_cost(plan: Operator, scope: Scope) -> float:
     """Return what DuckDB would cost in place of a plan."""
-    cells, cost = dict[str, float](), DUCKDB_COST + _pairs(plan, 1.0) / DUCKDB_PAIRS
+    cells, cost = dict[str, float](), DUCKDB_COST + _pairs(plan, 1.0, scope) / DUCKDB_PAIRS
     for each in walk_plan(plan):
         cost += each.own_cost if isinstance(each, DuckdbQuery) else DUCKDB_COST if isinstance(each, DuckdbStep) else 0.0
         if isinstance(each, PartitionScan):
@@ -246,13 +246,24 @@ def _duckdb_cost(plan: Operator, scope: Scope) -> float:
     return cost + DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
 
 
-def _pairs(operator: Operator, runs: float) -> float:
-    """Return the pairs of rows that DuckDB would compare in place of some runs of a plan."""
+def _pairs(operator: Operator, runs: float, scope: Scope, outer: Operator | None = None) -> float:
+    """Return the pairs of rows that DuckDB would compare in place of some runs of a plan.  outer: gives a row for each run."""
     if isinstance(operator, Scan):
+        if outer is not None and operator.first_rows and any(map(_is_outer_bound, operator.access.taken)):
+            # DuckDB may look for the neighbours of all outer rows, before a join or a LIMIT drops most of them.
+            sources = [scope.planning.sources[each.input_name] for each in walk_plan(outer) if isinstance(each, Scan)]
+            runs = max([runs, *[own_read(each, scope).plan.estimate.rows for each in sources if each.tree is None]])
         return runs * operator.in_duckdb.pairs
-    each_row = runs * (operator.source.estimate.rows if isinstance(operator, Unary) else 1.0)
+    source = operator.source if isinstance(operator, Unary) else None
+    each_row, pairs = runs if source is None else runs * source.estimate.rows, 0.0
     inner = operator.inner if isinstance(operator, NestedLoop) else None
-    return sum(
-        _pairs(part.plan, each_row) if isinstance(part, Subplan) else _pairs(part, each_row if part is inner else runs)
-        for part in operator.parts
-    )
+    for part in operator.parts:
+        if isinstance(part, Subplan):
+            pairs += _pairs(part.plan, each_row, scope, outer or source)
+        else:
+            pairs += _pairs(part, each_row, scope, outer or source) if part is inner else _pairs(part, runs, scope, outer)
+    return pairs
+
+
+def _is_outer_bound(condition: Scalar) -> bool:
+    return comparator_of(condition) is not Comparator.EQ and is_correlated(condition)
