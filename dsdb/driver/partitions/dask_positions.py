@@ -27,7 +27,7 @@ class PositionUses:
         """The rows must keep their positions."""
         self.meet_persisted = False
         """They are paired with the rows of a persisted frame."""
-        self._known = {name: {_OWN} for name in reads}
+        self._known = {name: {_OWN} for name in sorted(reads)}
         if _OWN in self._origins(root) and not isinstance(root, FinalizeCompute):
             self.are_needed = True
 
