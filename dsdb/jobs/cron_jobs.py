@@ -42,7 +42,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 with deferrable_imports():
     from dsdb.jobs.cron_tables import CronTables
-    from dsdb.sql.text.cron import next_run_ms
+    from dsdb.sql.text.cron import next_run_ms, runs_at_start
 
 log = logging.getLogger("dsdb.jobs")
 
@@ -85,7 +85,9 @@ class CronJob(msgspec.Struct, frozen=True, array_like=True):
         return str(self.job_id)
 
     def next_ms(self, now_ms: int) -> int:
-        """Return the first time of its schedule after both now and `due_ms`."""
+        """Return the first time of its schedule after both now and `due_ms`.  With @reboot, a node must start after it."""
+        if runs_at_start(self.schedule):
+            return max(now_ms, self.due_ms)
         return next_run_ms(self.schedule, named_zone(self.zone) or UTC, self.due_ms, max(now_ms, self.due_ms))
 
 
@@ -192,6 +194,8 @@ class CronJobs(JobRunner[CronJob]):
         return has_room and row.extension_id in self._installed and (row.is_unfinished or self._is_time(row))
 
     def _is_time(self, row: CronJob) -> bool:
+        if runs_at_start(row.schedule):
+            return row.due_ms < self._services.started_us // 1000 <= self._clock.wall_ms()
         return bool(row.schedule) and row.due_ms <= self._clock.wall_ms()
 
     async def work(self, claim: Claim[CronJob]) -> None:

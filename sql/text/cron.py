@@ -75,10 +75,15 @@ class Zone(Protocol):
         """Convert local time to UTC.  Of two such moments, return the later one."""
 
 
+def runs_at_start(text: str) -> bool:
+    """Tell whether a text is the schedule of pg_cron that has no times."""
+    return text.strip().lower() == "@reboot"
+
+
 def is_job_schedule(text: str) -> bool:
     """Tell whether a text is a schedule of pg_cron."""
     try:
-        return bool(_SECONDS.fullmatch(text) or read_cron(text, has_last_day=True))
+        return bool(runs_at_start(text) or _SECONDS.fullmatch(text) or read_cron(text, has_last_day=True))
     except InvalidParameterError:
         return False
 

@@ -114,3 +114,18 @@ def test_planted_bugs_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_Run, "_lock", nothing)
     monkeypatch.setattr(_Run, "_next_time", lambda run, stored: {} if stored.node_id == 1 else next_time(run, stored))
     assert {"at most once", "no overlap"} <= set(violations("pause"))
+
+
+def test_a_job_for_the_start_runs_once_after_each_restart() -> None:
+    async def body(hosts: Hosts) -> None:
+        host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        await run(host, "CREATE EXTENSION pg_cron; SELECT cron.schedule('@reboot', 'SELECT 1')")
+        for restarts in range(3):
+            if restarts:
+                hosts.kill(host)
+                await trio.sleep(1)
+                await hosts.start(host)
+            await trio.sleep(15)
+            assert await run(host, "SELECT status FROM cron.job_run_details") == [("succeeded",)] * restarts
+
+    simulate(body, 1)
