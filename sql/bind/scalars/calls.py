@@ -24,6 +24,7 @@ from dsdb.sql.bind.scalars.overloads import make_call, no_such_function, without
 from dsdb.sql.bind.scalars.record_functions import RECORD_FUNCTIONS, constructed_hstore, populated, populated_row
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
+from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, resolve_function
 from dsdb.sql.bind.scalars.routines.references import bind_operator_function
 from dsdb.sql.bind.scalars.routines.search_configurations import SEARCH_CALLS
@@ -32,6 +33,7 @@ from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import PUBLISHED_TABLES, SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
 from dsdb.sql.bind.scalars.type_functions import TYPE_CALLS
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.object_ids import type_oid
@@ -283,10 +285,19 @@ def _output_text(value: Scalar) -> Scalar:
     return coerce(without_longer_cast(value), TEXT, CastContext.ASSIGNMENT)
 
 
+def _bind_crypt(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
+    """Bind crypt().  A possible key becomes a sub-query, which runs once and in a thread.  The bounds of a scan cannot wait for one."""
+    bound, context = make_call(node.name, list(map(binder.bind, arguments)), position_of(node)), binder.context
+    if context.clause != "WHERE" or context.bind_subquery is None or current_notes() is not None or not is_fixed(bound):
+        return bound
+    return binder.bind(exp.Subquery(this=exp.Select(expressions=[as_parsed(bound)])))
+
+
 _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "coalesce": _bind_coalesce,
     "concat": _bind_concat,
     "concat_ws": _bind_concat,
+    "crypt": _bind_crypt,
     "format": _bind_concat,
     "pg_typeof": _bind_typeof,
     "date_part": _bind_date_part,

@@ -77,6 +77,12 @@ def _backtracks(value: Any) -> bool:
     return may_be_slow(value) if type(value) is str else type(value) is tuple and any(map(_backtracks, value))
 
 
+def needs_thread(scalars: Sequence[Scalar]) -> bool:
+    """Tell whether some stored expressions hash a password, and may leave the loop: users' functions need the session."""
+    calls = [node for node in own_nodes(*scalars) if isinstance(node, Call)]
+    return "crypt" in [call.name for call in calls] and all(call.routine is None for call in calls)
+
+
 def may_lengthen(scalars: Sequence[Scalar]) -> bool:
     """Tell whether some scalars may make long values of short ones."""
     return any(_lengthens(node) for node in own_nodes(*scalars) if isinstance(node, Call) and node.overload.name in LENGTHENING)

@@ -20,6 +20,7 @@ from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.printer import duckdb_output, render
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.long_values import needs_thread
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
@@ -125,7 +126,7 @@ class ColumnValues:
     def _step(self, chosen: Sequence[int]) -> Step:
         if callable(self._evaluator):
             return projecting([self._scalars[at] for at in chosen], list(self._positions), self._evaluator)
-        return evaluating([self._evaluator[at] for at in chosen])
+        return evaluating([self._evaluator[at] for at in chosen], is_slow=needs_thread(self._scalars))
 
 
 async def _joined(arrays: Sequence[pa.Array]) -> pa.Array:
@@ -133,11 +134,14 @@ async def _joined(arrays: Sequence[pa.Array]) -> pa.Array:
     return await evaluate_in_thread(pa.concat_arrays, arrays) if is_large else pa.concat_arrays(arrays)
 
 
-def evaluating(functions: Sequence[RowFunction]) -> Step:
+def evaluating(functions: Sequence[RowFunction], *, is_slow: bool) -> Step:
     """Return the step that turns each row into the values of compiled scalars."""
 
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
-        return [tuple([function(row, run.values) for function in functions]) for row in rows]
+        def values() -> list[Row]:
+            return [tuple([function(row, run.values) for function in functions]) for row in rows]
+
+        return await evaluate_in_thread(values) if is_slow else values()
 
     return step
 

@@ -35,6 +35,7 @@ from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
+from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.table.table_rows import Row
@@ -105,6 +106,19 @@ class RowCode:
         """Call a function for all rows together."""
         self.end_loop()
         self.source.line(f"if not (rows := await {self.source.bind(step, 'step')}(olds, rows, writing)): return rows")
+
+    def in_thread(self, emit: "Callable[[RowCode], None]") -> None:
+        """Write statements about `row` and `parameters` into a function, which a thread calls for each row."""
+        inner = RowCode(Source("slow_step", "row, parameters"))
+        inner._loop = ExitStack()
+        emit(inner)
+        inner.source.line("return row")
+        function = inner.source.function()
+
+        async def step(olds: Rows, rows: Rows, writing: Writing) -> Rows:
+            return await evaluate_in_thread(lambda: [function(row, writing.run.values) for row in rows])
+
+        self.for_all_rows(step)
 
     def end_loop(self) -> None:
         """End the open loop, if there is one."""

@@ -26,6 +26,7 @@ from dsdb.sql.bind.writes.target_table import CompiledExpression, RowConstraints
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.operators.long_values import needs_thread
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.routing import Leaves, Route, descended, within_bounds
@@ -246,6 +247,16 @@ class _OfRules(ColumnStep):
     def __init__(self, rules: RowConstraints, evaluated: Collection[CompiledExpression], target: WriteTarget) -> None:
         self._rules, self._evaluated, self._target = rules, evaluated, target
 
+    def emit(self, code: RowCode) -> None:
+        if self._evaluated and needs_thread([rule.bound for rule in self._evaluated]):
+            code.in_thread(self._emit)
+        else:
+            self._emit(code)
+
+    @abstractmethod
+    def _emit(self, code: RowCode) -> None:
+        """Write statements that read only `row` and `parameters`, and do not wait."""
+
     @cached_property
     def _values(self) -> ColumnValues:
         columns = [ResultColumn(name, each.type) for name, each in zip(self._target.columns, self._target.table.columns)]
@@ -265,7 +276,7 @@ class _Generate(_OfRules):
         super().__init__(rules, generators.values(), target)
         self._generators = generators
 
-    def emit(self, code: RowCode) -> None:
+    def _emit(self, code: RowCode) -> None:
         generators, width = self._generators, len(self._target.columns)
         source, numbers = code.for_each_row(len(generators)), {at: width + number for number, at in enumerate(generators)}
         values = [f"{source.bind(rule.compiled, 'generate')}(row, parameters)" for rule in generators.values()]
@@ -304,7 +315,7 @@ class _Constraints(_OfRules):
         super().__init__(rules, rules.conditions, target)
         self._changeable = changeable
 
-    def emit(self, code: RowCode) -> None:
+    def _emit(self, code: RowCode) -> None:
         self._rules.emit(code.for_each_row(1 + len(self._evaluated)), self._changeable)
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
@@ -321,7 +332,7 @@ class _WithinBounds(_OfRules):
         super().__init__(write.rules, bounds.rules, write.target)
         self._bounds, self._check = bounds, partial(within_bounds, write)
 
-    def emit(self, code: RowCode) -> None:
+    def _emit(self, code: RowCode) -> None:
         source = code.for_each_row(len(self._evaluated))
         source.line(f"{source.bind(self._check, 'within_bounds')}(row)")
 

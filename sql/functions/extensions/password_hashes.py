@@ -20,7 +20,7 @@ from dsdb.sql.functions.call_record import recorded
 COST_MAX = 16
 """Of bf.  Each step doubles the time, which is some four seconds here."""
 COST_ON_LOOP_MAX = 12
-"""The same where an expression cannot wait for a thread, as in the bounds of a scan.  A longer stall could cost the node its leases."""
+"""The same where an expression cannot wait for a thread, as in the key of an index.  A longer stall could cost the node its leases."""
 _COSTS, _DEFAULT_COST = range(4, 32), 6
 _BF_BYTES_MAX = 72
 """bf ignores the rest of a password."""
@@ -53,7 +53,7 @@ def hash_password(password: str, salt: str) -> str:
     if (found := re.match(r"(\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{21})([./A-Za-z0-9])", salt)) is not None:
         if _checked_cost(int(found[2]), "invalid salt") > COST_ON_LOOP_MAX and trio.lowlevel.in_trio_run():
             hint = "Compute the hash in a statement of its own, or in a trigger."
-            raise ProgramLimitError(f"in a key, a check or a generated column, the cost of bf is at most {COST_ON_LOOP_MAX}", hint=hint)
+            raise ProgramLimitError(f"in this place, the cost of bf is at most {COST_ON_LOOP_MAX}", hint=hint)
         # The library refuses a salt whose last four bits, which have no meaning, are set.
         exact = found[1] + _BF_DIGITS[_BF_DIGITS.index(found[3]) & 0x30]
         return bcrypt.hashpw(password.encode()[:_BF_BYTES_MAX], exact.encode()).decode()

@@ -14,6 +14,9 @@ NEW = "crypt('secret', gen_salt('bf', 4))"
 SCHEMA = f"""
     CREATE TABLE users (id int PRIMARY KEY, hash text); INSERT INTO users VALUES (1, {NEW}); CREATE INDEX ON users (hash);
     CREATE TABLE guests (id int PRIMARY KEY, hash text DEFAULT {NEW});
+    CREATE TABLE checked (id int PRIMARY KEY, word text CHECK (crypt(word, {SALT}) <> crypt('weak', {SALT})));
+    CREATE TABLE made (word text, hash text GENERATED ALWAYS AS (crypt(word, {SALT})) STORED PRIMARY KEY);
+    CREATE TABLE indexed (word text); CREATE INDEX ON indexed (crypt(word, {SALT.replace("04", "13")}));
     CREATE TABLE members (id int PRIMARY KEY, hash text);
     CREATE FUNCTION hashed() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN new.hash := crypt(new.hash, gen_salt('bf')); RETURN new; END$$;
     CREATE TRIGGER hashed BEFORE INSERT ON members FOR EACH ROW EXECUTE FUNCTION hashed();
@@ -35,6 +38,10 @@ STATEMENTS = (
     f"INSERT INTO users VALUES (1, '') ON CONFLICT (id) DO UPDATE SET hash = {NEW}",
     f"UPDATE users SET hash = {NEW} WHERE id = 1 AND hash = crypt('secret', hash) RETURNING crypt('secret', hash)",
     "DELETE FROM users WHERE hash = crypt('wrong', hash)",
+    "INSERT INTO checked VALUES (1, 'secret')",
+    "INSERT INTO made VALUES ('secret')",
+    f"SELECT id FROM users WHERE hash = crypt('secret', {SALT})",
+    f"DELETE FROM made WHERE hash = crypt('secret', {SALT})",
     "INSERT INTO guests VALUES (1)",
     "INSERT INTO members VALUES (1, 'secret')",
 )
@@ -67,10 +74,18 @@ def test_hashes_are_computed_off_the_event_loop(connection: Connection, statemen
         ("gen_salt('bf', 17)", "54000"),
         (f"crypt('', {SALT.replace('04', '17')})", "54000"),
         ("crypt('', 'ab')", "0A000"),
-        (f"id FROM users WHERE hash = crypt('', {SALT.replace('04', '13')})", "54000"),
     ],
 )
 def test_high_costs_and_absent_algorithms_are_refused(connection: Connection, call: str, sqlstate: str) -> None:
     with pytest.raises(dsdb.Error) as refused:
         connection.execute(f"SELECT {call}")
     assert refused.value.sqlstate == sqlstate
+
+
+def test_checks_and_generated_columns_have_their_effects_and_an_index_has_a_lower_limit(connection: Connection) -> None:
+    connection.execute("INSERT INTO made VALUES ('one'), ('two')")
+    assert connection.execute(f"SELECT word FROM made WHERE hash = crypt('two', {SALT})").fetchall() == [("two",)]
+    for statement, sqlstate in (("INSERT INTO checked VALUES (2, 'weak')", "23514"), ("INSERT INTO indexed VALUES ('')", "54000")):
+        with pytest.raises(dsdb.Error) as refused:
+            connection.execute(statement)
+        assert refused.value.sqlstate == sqlstate
