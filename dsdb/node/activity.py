@@ -171,7 +171,7 @@ class Activity:
             return ActivityReply(count=self._sessions().count_in(request.count_in))
         now_us = self._clock.wall_ms() * 1000
         if request.resets_statements:
-            self._sessions().running.statistics.reset()
+            self._sessions().running.statistics.reset(now_us)
         if request.counts is not None:
             self._sessions().count_times()
         among = None if request.parties is None else self._sessions().find(set(map(pid_of, request.parties)), set(request.parties))

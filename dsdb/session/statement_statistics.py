@@ -105,6 +105,8 @@ class StatementStatistics:
         self._entries: dict[tuple[str, str, str], _Entry] = {}
         self._by_age: list[tuple[tuple[str, str, str], float]] = []
         """The keys and their `ended` as last sorted, the oldest last.  A migration has a new form in each statement."""
+        self._evictions = self._reset_us = 0
+        """As in `StatementInfo`."""
 
     def record(
         self,
@@ -145,10 +147,12 @@ class StatementStatistics:
             key, ended = self._by_age.pop()
             if self._entries[key].ended == ended:
                 del self._entries[key]
+                self._evictions += 1
                 return
 
-    def reset(self) -> None:
-        """Forget all runs."""
+    def reset(self, now_us: int) -> None:
+        """Forget all runs.  now_us: the wall clock."""
+        self._evictions, self._reset_us = 0, now_us
         self._entries.clear()
         self._by_age.clear()
 
@@ -169,6 +173,8 @@ class StatementStatistics:
                 last_us=now_us - int((now - entry.ended) * 1_000_000),
                 example=None if entry.example is None else entry.example[0],
                 parameters=None if entry.example is None else entry.example[1],
+                evictions=self._evictions,
+                reset_us=self._reset_us,
             )
             for (user, database, form), entry in self._entries.items()
         ]

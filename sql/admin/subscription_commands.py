@@ -388,7 +388,8 @@ def check_creation(options: Mapping[str, str]) -> None:
 def configured(row: Subscription, options: Mapping[str, str]) -> Subscription:
     """Return a subscription with the STORED_OPTIONS among some.  Raises SqlErrors."""
     for name, (value, hint) in _FIXED.items():
-        if name in options and (options[name].lower() == "parallel" or is_on(options, name) != value):
+        # That is the default of PostgreSQL 18, which its dumps name.  The same rows arrive without it.
+        if name in options and (name, options[name].lower()) != ("streaming", "parallel") and is_on(options, name) != value:
             raise FeatureNotSupportedError(f"a subscription with {name} = {options[name]} is not supported", hint=hint)
     is_on(options, "password_required")
     origin = options.get("origin", "any" if row.takes_any_origin else "none").lower()

@@ -30,6 +30,8 @@ REFERENCE = Fact[ViewReference]("reference")
 """The table that a name meant when the text was stored."""
 NAMED_COLUMNS = Fact[frozenset[str]]("named columns")
 """On a table of pg_catalog in a stored query: the columns that the query names."""
+HAS_POSITIONS = Flag("has positions")
+"""On such a table instead, if the query renames its columns by position."""
 REFERENCE_PLACE = Fact[int]("reference place")
 """The place of a table's reference among those of the text."""
 SELECTION = Fact[tuple[str, int]]("selection")

@@ -8,6 +8,9 @@ Invariants:
 from collections.abc import Mapping
 from typing import NamedTuple
 
+OWN_PREFIX = "dsdb."
+"""With it, PostgreSQL accepts a setting of dsdb in a dump."""
+
 
 class PostgresVersion(NamedTuple):
     """A major version."""
@@ -37,6 +40,20 @@ class PostgresVersion(NamedTuple):
     """Those that differ from `Extension.version`."""
     reported_settings: tuple[str, ...]
     """The settings that clients are told, besides those of all versions."""
+    prefixed_settings: tuple[str, ...]
+    """The stored settings that the catalogue shows with OWN_PREFIX."""
+    has_role_administrators: bool
+    """Whether CREATEROLE manages only roles on which it has ADMIN OPTION, and gives that on new ones."""
+    keeps_inheritance: bool
+    """Whether ALTER ROLE … [NO]INHERIT leaves existing memberships as they are."""
+    defers_with_role: bool
+    """Whether a deferred trigger runs as the role that has queued it."""
+    casts_json_null: bool
+    """Whether the cast of JSON's null to a number or a boolean gives NULL, and no error."""
+    names_bound_cursors: bool
+    """Whether a bound cursor of PL/pgSQL has the name of its variable, and not a new one at each OPEN."""
+    returning_commands: str
+    """Those that have RETURNING, as an error lists them."""
 
 
 POSTGRES_15 = PostgresVersion(
@@ -53,6 +70,13 @@ POSTGRES_15 = PostgresVersion(
     has_maintain=False,
     extension_versions={},
     reported_settings=(),
+    prefixed_settings=("postgres_version",),
+    has_role_administrators=False,
+    keeps_inheritance=False,
+    defers_with_role=False,
+    casts_json_null=False,
+    names_bound_cursors=True,
+    returning_commands="INSERT/UPDATE/DELETE",
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
@@ -68,6 +92,19 @@ POSTGRES_18 = PostgresVersion(
     has_maintain=True,
     extension_versions={"btree_gist": "1.8", "citext": "1.8", "ltree": "1.3", "pg_stat_statements": "1.12"},
     reported_settings=("search_path", "scram_iterations"),
+    prefixed_settings=("postgres_version", "isolation_mode", "xmin_type"),
+    has_role_administrators=True,
+    keeps_inheritance=True,
+    defers_with_role=True,
+    casts_json_null=True,
+    names_bound_cursors=False,
+    returning_commands="INSERT/UPDATE/DELETE/MERGE",
 )
 POSTGRES_VERSIONS = {"15": POSTGRES_15, "18": POSTGRES_18}
 """By the value of the setting.  The cluster setting stores the position."""
+
+
+def without_prefix(name: str) -> str:
+    """Return the name of a stored setting, for the one that the catalogue of any version shows."""
+    short = name.removeprefix(OWN_PREFIX)
+    return short if short in POSTGRES_18.prefixed_settings else name

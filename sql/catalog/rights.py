@@ -73,6 +73,12 @@ def role_ids(catalog: CatalogSnapshot, role: RoleDescriptor, *, is_inherited: bo
     return frozenset(found)
 
 
+def administers(catalog: CatalogSnapshot, role: RoleDescriptor, group: RoleDescriptor) -> bool:
+    """Tell whether a role, or one whose rights it has, has ADMIN OPTION on a group."""
+    members = filter(None, map(catalog.role_by_id, role_ids(catalog, role)))
+    return any(each.is_admin and each.role_id == group.role_id for member in members for each in member.member_of)
+
+
 class Access:
     """What a user, or a role, may do."""
 
@@ -250,4 +256,16 @@ def kind_of_owned(held: Owned) -> str:
             return "table" if held.query is None else "materialized view" if held.is_materialized else "view"
 
 
-__all__ = ["EVERY_RIGHT", "Access", "InSchema", "Owned", "acting_role", "all_roles", "denied", "has_only_root", "kind_of_owned", "role_ids"]
+__all__ = [
+    "EVERY_RIGHT",
+    "Access",
+    "InSchema",
+    "Owned",
+    "acting_role",
+    "administers",
+    "all_roles",
+    "denied",
+    "has_only_root",
+    "kind_of_owned",
+    "role_ids",
+]

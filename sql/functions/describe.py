@@ -32,7 +32,7 @@ def _row(overload: Overload) -> str:
     if overload.variadic:
         arguments[-1] += " …"
     name = overload.name
-    if name[0].isalpha() or not arguments:
+    if name[0].isidentifier() or not arguments:
         call = f"{name}({', '.join(arguments)})"
     else:
         call = f" {name} ".join(arguments) if len(arguments) == 2 else f"{name} {arguments[0]}"

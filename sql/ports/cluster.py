@@ -329,6 +329,9 @@ class StatementInfo(msgspec.Struct, frozen=True, kw_only=True):
     last_us: int
     example: str | None = None
     parameters: str | None = None
+    evictions: int = 0
+    """Forms that the node has forgotten for lack of room, since its start or `reset_us`."""
+    reset_us: int = 0
 
 
 class LoadSample(msgspec.Struct, frozen=True, array_like=True):

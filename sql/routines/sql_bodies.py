@@ -115,7 +115,7 @@ class SqlBody:
         columns, types, form = self._form
         if result.rows is None or result.columns != columns:
             types = tuple([column.type for column in result.columns])
-            form = result_form(self._call, None if result.rows is None else types)
+            form = result_form(self._call, None if result.rows is None else types, frame.execution.session.settings.postgres)
             self._form = (result.columns, types, form)
         rows: Sequence[Row] = (result.rows or ())[:wanted]
         if self._call.result == RECORD:
@@ -158,7 +158,7 @@ async def check_sql(routine: RoutineDescriptor, execution: Execution) -> None:
             binder.context.is_validating = True
             columns = result_columns(step.statement.parsed, binder)
         if routine.result != VOID:
-            result_form(call, None if columns is None else [column.type for column in columns])
+            result_form(call, None if columns is None else [column.type for column in columns], execution.session.settings.postgres)
     except SqlError as error:
         error.position = None  # it is one in another text
         error.add_context(_context(routine))

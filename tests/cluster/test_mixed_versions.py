@@ -88,9 +88,19 @@ def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path:
         for verb in ("SET CLUSTER SETTING", "ALTER DATABASE defaultdb SET", "ALTER ROLE root IN DATABASE defaultdb SET"):
             with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
                 run(new, f"{verb} postgres_version = 18")
-        for text in ("CREATE INDEX ON rest USING gist ((ARRAY[id]))", "CREATE VIEW v AS SELECT ARRAY[1] + 2 AS items"):
+        for text in (
+            "CREATE INDEX ON rest USING gist ((ARRAY[id]))",
+            "CREATE VIEW v AS SELECT ARRAY[1] + 2 AS items",
+            "CREATE VIEW v AS SELECT to_timestamp('2020 EST', 'YYYY TZ')",
+            "CREATE TABLE u (a text CHECK (to_number(a, 'rn') > 0))",
+            "GRANT MAINTAIN ON t TO PUBLIC",
+            "ALTER DEFAULT PRIVILEGES GRANT MAINTAIN ON TABLES TO PUBLIC",
+            "GRANT pg_maintain TO root",
+        ):
             with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
                 run(new, text)
+        run(new, "SET postgres_version = 18; GRANT ALL ON t TO PUBLIC")
+        run(new, """CREATE VIEW v AS SELECT to_timestamp('2020 of +01', 'YYYY "of" TZH')""")
         old.terminate()
 
         old.launcher = LAUNCHER

@@ -139,7 +139,7 @@ def _registered() -> Iterator[Form]:
     for key, overload in OVERLOADS.items():
         codes = [_GENERIC.get(code, code) for code in overload.arguments]
         is_pure = overload.kind is FunctionKind.SCALAR and overload.volatility is not Volatility.VOLATILE
-        if is_pure and key not in cases and VALUES.keys() >= set(codes) and (overload.name[0].isalpha() or len(codes) == 2):
+        if is_pure and key not in cases and VALUES.keys() >= set(codes) and (overload.name[0].isidentifier() or len(codes) == 2):
             yield from _each_hole(every_call._written(overload.name, [HOLE] * len(codes)), codes)
 
 

@@ -315,7 +315,7 @@ _REFUSED = {
     "ALTER SUBSCRIPTION s 'host=h password=tiger'": "42601",
     "ALTER SUBSCRIPTION s SET (enabled)": "42601",
     "ALTER SUBSCRIPTION s SET (binary)": "0A000",
-    "ALTER SUBSCRIPTION s SET (streaming = parallel)": "0A000",
+    "ALTER SUBSCRIPTION s SET (streaming = on)": "0A000",
     "ALTER SUBSCRIPTION s SET (origin = other)": "22023",
     "ALTER SUBSCRIPTION s SET (slot_name = 'A b')": "42602",
     "ALTER SUBSCRIPTION s SKIP (lsn = 'x')": "22P02",

@@ -31,6 +31,7 @@ from dsdb.sql.catalog.code.domains import VALUE
 from dsdb.sql.catalog.code.tablespaces import NO_DATABASE
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, tablespace_id_for
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.search_path import Names
@@ -241,7 +242,7 @@ class StatementBinder:
         if use in _FIXED and not self.context.is_fixed:
             fixed = copy(self)
             fixed.context = copy(self.context)
-            fixed.context.is_fixed, fixed.context.access = True, None
+            fixed.context.is_fixed, fixed.context.access, fixed.context.postgres = True, None, POSTGRES_15
             return fixed.bind_for(node, use, scope, column)
         if column is not None:
             try:

@@ -202,10 +202,12 @@ def _with_merged_check(table: TableDescriptor, new: Check, binder: StatementBind
     known = next((each for each in table.checks if each.name == new.name and not each.is_local), None)
     if known is None or known.expression != stored_expression(new.condition, Use.CHECK, table, binder):
         return None
-    if new.is_no_inherit or new.is_enforced != known.is_enforced or (new.is_valid and new.is_enforced and not known.is_valid):
+    if new.is_no_inherit or new.is_enforced < known.is_enforced or (new.is_valid and known.is_enforced and not known.is_valid):
         kind = "NOT VALID" if new.is_enforced == known.is_enforced and not new.is_no_inherit else "inherited"
         raise InvalidObjectDefinitionError(f'constraint "{new.name}" conflicts with {kind} constraint on relation "{table.name}"')
-    checks = [msgspec.structs.replace(each, is_local=True) if each is known else each for each in table.checks]
+    is_valid = known.is_valid or (new.is_valid and new.is_enforced)
+    own = msgspec.structs.replace(known, is_local=True, is_enforced=new.is_enforced, is_valid=is_valid)
+    checks = [own if each is known else each for each in table.checks]
     return msgspec.structs.replace(table, checks=tuple(checks))
 
 

@@ -14,7 +14,7 @@ from collections.abc import Container
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.stored_texts import Bind, resolved, stored_text
+from dsdb.sql.bind.definitions.stored_texts import Bind, for_all_versions, resolved, stored_text
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.writes.target_table import WriteTarget
@@ -66,7 +66,7 @@ def text_to_store(
         if call.name in _OF_STATEMENTS or any(overload.has_effect for overload in BY_NAME.get(call.name, ())):
             message = f"{call.name}() is not supported in a stored expression or query"
             raise FeatureNotSupportedError(message, position=position_of(call))
-    tree = with_sequence_ids(copy_of(tree))
+    tree = with_sequence_ids(copy_of(for_all_versions(tree, binder.context.postgres)))
     # Released versions computed 'now' at each run, and so do their dumps.
     now = binder.session.now if binder.session.settings["check_immutability"] == "on" else None
     with binder.formats():

@@ -6,6 +6,7 @@ first version as `since`.  This runs only until an upgrade is finished.
 Not here: new fields of descriptors (`dsdb.sql.catalog.released.catalog_format`), and the bodies of routines, which fail only when called.
 """
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
@@ -33,6 +34,9 @@ from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
 from dsdb.sql.parse.trees import walk
+
+_NEWER_FIELDS = {"to_timestamp": "TZ(?![HM])|OF", "to_date": "TZ(?![HM])|OF", "to_number": "RN"}
+"""The fields of a pattern that nodes read from version 6 on, by function."""
 
 
 def format_of_texts(session_in: Callable[[str], Session], catalog: Catalog, changes: Changes) -> int:
@@ -84,9 +88,12 @@ def _with_noted_calls(tree: exp.Expr) -> exp.Expr:
 
 
 def _since(node: exp.Expr) -> int:
-    """Return the first version with the type that a parsed node names."""
+    """Return the first version with the type or the pattern that a parsed node names."""
     if isinstance(node, exp.DataType) and (type_ := type_of_name(node)) is not None:
         return type_.name.since
     if isinstance(node, exp.Anonymous) and node.name in TYPE_CODES:
         return TYPE_CODES[node.name].since
+    if isinstance(node, exp.Anonymous) and node.name in _NEWER_FIELDS:
+        patterns = [re.sub('"[^"]*"', " ", each.name) for part in node.expressions[1:] for each in walk(part) if each.is_string]
+        return 6 if re.search(_NEWER_FIELDS[node.name], " ".join(patterns), re.IGNORECASE) else 1
     return 1

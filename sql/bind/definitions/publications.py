@@ -44,6 +44,9 @@ def with_options(publication: PublicationDescriptor, options: Mapping[str, str])
             publication = msgspec.structs.replace(publication, is_via_root=switch_of(name, value))
         elif name == "truncate_as_delete":
             publication = msgspec.structs.replace(publication, deletes_truncated=switch_of(name, value))
+        elif name == "publish_generated_columns":
+            if value.lower() != "none":
+                raise FeatureNotSupportedError(f"{name} = {value} is not supported", hint="Let the subscriber compute these columns.")
         elif name == "origin":
             if value.lower() not in ("any", "none"):
                 raise InvalidParameterError(f'unrecognized origin value: "{value}"', hint="Write any or none.")

@@ -15,7 +15,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.bind.definitions.expressions import with_sequence_ids
 from dsdb.sql.bind.definitions.queries import check_sources, references_in
-from dsdb.sql.bind.definitions.stored_texts import identifier, resolved, stored_text
+from dsdb.sql.bind.definitions.stored_texts import for_all_versions, identifier, resolved, stored_text
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.state import Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state, used_columns
@@ -92,6 +92,7 @@ class _Body:
             words = catalog_change(statement) or statement.text.split()[0].upper()
             raise FeatureNotSupportedError(f"{words} is not yet supported in unquoted SQL function body")
         tree = with_sequence_ids(tree)
+        tree = for_all_versions(tree, self._binder.context.postgres)
         tree = resolved(self._with_parameters(tree), self._named_tables, names, self._binder.session.now, is_query=True)
         for conflict in find_all(tree, exp.OnConflict):
             for part in filter(None, [*(conflict.args.get("conflict_keys") or ()), conflict.args.get("index_predicate")]):

@@ -18,6 +18,7 @@ from collections.abc import Callable, Mapping, Sequence
 from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
 
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import NamedTable
@@ -25,19 +26,22 @@ from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.domains import checking_domains
 from dsdb.sql.bind.scalars.routines.casts import cast_tree
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.scalars.set_functions import PUBLISHED_TABLES
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import CastUse, Notes, noting
 from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, resolve_types
 from dsdb.sql.bind.stored.printer import exact_text
-from dsdb.sql.bind.stored.reading import own_columns
+from dsdb.sql.bind.stored.reading import catalog_table_of, is_renamed_by_position, own_columns
 from dsdb.sql.bind.stored.routine_names import put_operator_id, put_routine_id
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.policies import POLICY_ROW
+from dsdb.sql.catalog.postgres_versions import PostgresVersion
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import OID_END
-from dsdb.sql.catalog.virtual.pg_catalog import NEWER_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, NEWER_TABLES
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME
@@ -45,7 +49,7 @@ from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.parse.dialect.nodes import IS_NATIONAL, XmlCall
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
-from dsdb.sql.parse.trees import START, copy_of, own_position, without_positions
+from dsdb.sql.parse.trees import START, copy_of, find_all, own_position, without_positions
 from dsdb.sql.parse.type_names import built_in_type, type_from, type_node
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
@@ -109,6 +113,8 @@ def resolved(
             put_routine_id(call, notes.routines[position])
         elif position in notes.operators:
             put_operator_id(node, notes.operators[position])
+        elif position in notes.extension_calls:
+            _put_call(node, notes.extension_calls[position], names)
         elif position in notes.calls and isinstance(node, exp.Column):
             node.replace(exp.Anonymous(this=node.name, expressions=[]))
         elif isinstance(node, exp.Dot) and position in notes.fields and not only_enums:
@@ -128,6 +134,26 @@ def resolved(
     without_positions(root)
     found: exp.Expr = root.this.pop()
     return found
+
+
+def for_all_versions(tree: exp.Expr, postgres: PostgresVersion) -> exp.Expr:
+    """Return a tree that reads the same columns of the catalogue in every version.  In stored texts, these forms mean those of 15:
+
+    pg_class c (a, b)                 ─▶  (SELECT * FROM pg_class) c (a, b)
+    pg_get_publication_tables('p')    ─▶  pg_get_publication_tables(VARIADIC ARRAY['p'])
+    """
+    if not postgres.has_newer_catalog or IS_BUILT_IN.is_on(tree):
+        return tree
+    tree = copy_of(tree)
+    for node in list(find_all(tree, exp.Table, exp.Anonymous)):
+        if not isinstance(node, exp.Table):
+            if node.name == PUBLISHED_TABLES and len(node.expressions) == 1 and not isinstance(node.expressions[0], exp.Variadic):
+                node.set("expressions", [exp.Variadic(this=exp.Array(expressions=node.expressions))])
+        elif NEWER_TABLES.get(name := catalog_table_of(node)) is not CATALOG_TABLES.get(name) and is_renamed_by_position(node):
+            alias = node.args.pop("alias", None) or exp.TableAlias(this=identifier(node.this.name))
+            outer = node.replace(exp.Subquery(alias=alias, joins=node.args.pop("joins", None)))
+            outer.set("this", exp.Select(expressions=[exp.Star()], from_=exp.From(this=node)))
+    return tree
 
 
 def stored_text(tree: exp.Expr, *, is_query: bool = False) -> str:
@@ -173,15 +199,27 @@ def _column_of(table: Sequence[str], name: str) -> exp.Column:
     return exp.Column(this=identifier(name), **dict(zip(("table", "db", "catalog"), map(identifier, reversed(table)))))
 
 
+def _put_call(operator: exp.Expr, function: str, names: Names) -> None:
+    """Replace an operator by its function, unless their extension was created.  Dumps find the others by the names in texts."""
+    if names.extension_schema(EXTENSION_OF_FUNCTION[function]) is None:
+        _keep_output_name(operator, names)
+        operator.replace(exp.Anonymous(this=function, expressions=list(filter(None, (operator.this, operator.expression)))))
+
+
 def _put_cast(node: exp.Expr, use: CastUse, names: Names) -> None:
-    """Write out a user's cast of a node.  The output of a query keeps its name."""
+    """Write out a user's cast of a node."""
+    _keep_output_name(node, names)
+    node.replace(exp.Null()).replace(cast_tree(use, node, names))
+
+
+def _keep_output_name(node: exp.Expr, names: Names) -> None:
+    """Give an alias to the output of a query that has a node, before that is replaced."""
     item = node
     while item.parent is not None and not isinstance(item.parent, exp.Select):
         item = item.parent
     if item.parent is not None and item.arg_key == "expressions" and not isinstance(item, exp.Alias):
         type_name = type_from(item.to, names.type).name if isinstance(item, exp.Cast) else None
         item.replace(exp.Alias(alias=identifier(output_name(item, type_name)))).set("this", item)
-    node.replace(exp.Null()).replace(cast_tree(use, node, names))
 
 
 def _refuse_whole_row(node: exp.Expr, position: int, notes: Notes) -> None:

@@ -14,7 +14,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.bind.facts import NAMED_COLUMNS
+from dsdb.sql.bind.facts import HAS_POSITIONS, NAMED_COLUMNS
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
@@ -27,6 +27,7 @@ from dsdb.sql.bind.scalars.system_columns import with_key_conditions
 from dsdb.sql.bind.stored.reading import reference_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
@@ -224,7 +225,7 @@ class QueryState:
         return found or self.names.table(parts, position=position_of(node))
 
     def _catalog_table(self, node: exp.Table) -> TableDescriptor | None:
-        named, postgres = NAMED_COLUMNS.get(node), self.context.postgres
+        named, postgres = NAMED_COLUMNS.get(node), POSTGRES_15 if HAS_POSITIONS.is_on(node) else self.context.postgres
         return catalog_tables(postgres).get(node.name) if named is None else table_with_columns(node.name, named, postgres)
 
     def with_virtual(self, source: BaseSource, columns: tuple[RelationColumn, ...]) -> tuple[tuple[RelationColumn, ...], dict[str, Scalar]]:

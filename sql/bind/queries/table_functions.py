@@ -51,7 +51,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.relational import Select, outputs_of
 from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, constant
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.trees import copy_of, with_facts_of
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, VOID, SqlType, row_of
 
@@ -65,7 +65,7 @@ def named_table(node: exp.Expr) -> exp.Table | None:
     if not isinstance(call, exp.Anonymous) or call.name not in CALLABLE_TABLES or call.expressions:
         return None
     alias = node.args.get("alias") or exp.TableAlias(this=exp.to_identifier(call.name))
-    return exp.Table(this=exp.to_identifier(CALLABLE_TABLES[call.name]), db=exp.to_identifier(PG_CATALOG), alias=alias)
+    return with_facts_of(node, exp.Table(this=exp.to_identifier(CALLABLE_TABLES[call.name]), db=exp.to_identifier(PG_CATALOG), alias=alias))
 
 
 class _Function(NamedTuple):
@@ -173,7 +173,7 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
     if name in _TO_RECORDS or (name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS) and _definitions(node)):
         return _json_function(name, list(map(binder.bind, arguments)), node, binder.state)
     if name in SET_FUNCTIONS:
-        found = _Function(name, set_columns(name, arguments, binder.bind, position_of(function), binder.context.postgres), is_set=True)
+        found = _Function(name, set_columns(function, arguments, binder), is_set=True)
     else:
         found = _Function(name, [("", binder.bind(function))], is_set=False)
     if any(value.type.is_row for _, value in found.values):

@@ -18,15 +18,28 @@ from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments, fold
 from dsdb.sql.bind.scalars.pattern_order import PATTERN_COMPARISONS, compare_code_points
 from dsdb.sql.bind.scalars.record_functions import populated_row
 from dsdb.sql.bind.scalars.row_values import check_comparable
+from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidEscapeError, WrongObjectTypeError
-from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions import BY_NAME, OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.extensions.citext import IGNORING_CASE
 from dsdb.sql.functions.texts.similar import similar_pattern
-from dsdb.sql.ir.scalars import NULL_SAFE_COMPARATORS, Comparator, Scalar, column, constant, constant_of, integer_type, is_constant, negated
+from dsdb.sql.ir.scalars import (
+    NULL_SAFE_COMPARATORS,
+    Call,
+    Comparator,
+    Scalar,
+    column,
+    constant,
+    constant_of,
+    integer_type,
+    is_constant,
+    negated,
+)
 from dsdb.sql.parse.dialect.nodes import PrefixOperator, symbol_of, without_parentheses
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DOUBLE, TEXT, UNKNOWN, TypeName, array_of
 
@@ -37,12 +50,21 @@ _IMAGE_OPERATORS = {f"*{each}": each for each in Comparator if each not in NULL_
 """The operators that compare rows by how they are stored, each with its comparison."""
 
 
+def _operator_call(symbol: str, operands: list[Scalar], node: exp.Expr) -> Scalar:
+    bound = make_call(symbol, operands, position_of(node))
+    # The operator @@ has a type of the extension, and indexes know it.
+    if (notes := current_notes()) and isinstance(bound, Call) and symbol != "@@" and (used := bound.overload).own_extension == "intarray":
+        functions = EXTENSIONS["intarray"].functions.split()
+        notes.extension_calls[own_position(node)] = next(name for name in functions if BY_NAME[name][0].evaluate is used.evaluate)
+    return bound
+
+
 @rule(PrefixOperator)
 def _bind_other_prefix(node: exp.Expr, binder: Binder) -> Scalar:
     name, operand = symbol_of(node), binder.bind(node.this)
     if name == "+" or (name == "!!" and operand.type == BOOL):  # the latter as in MySQL
         return operand
-    return make_call("abs" if name == "@" else name, [operand], position_of(node))
+    return _operator_call("abs" if name == "@" else name, [operand], node)
 
 
 @rule(exp.Operator)
@@ -63,7 +85,7 @@ def _bind_operator(node: exp.Expr, binder: Binder) -> Scalar:
     if name == "<=>" and not (vector_type(left.type) or vector_type(right.type)):
         # As in MySQL.
         return compare(Comparator.NOT_DISTINCT, left, right, position_of(node))
-    return make_call(name, [left, right], position_of(node))
+    return _operator_call(name, [left, right], node)
 
 
 @rule(exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Pow, exp.DPipe, exp.StartsWith)
@@ -74,7 +96,7 @@ def _bind_arithmetic(node: exp.Expr, binder: Binder) -> Scalar:
     left, right = binder.bind(node.this), binder.bind(node.expression)
     if symbol == "||":
         left, right = _coerce_concat(left, right)
-    return fold_time(make_call(symbol, [left, right], position_of(node)))
+    return fold_time(_operator_call(symbol, [left, right], node))
 
 
 def _coerce_concat(left: Scalar, right: Scalar) -> tuple[Scalar, Scalar]:

@@ -15,12 +15,12 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.record_functions import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.row_values import make_row
-from dsdb.sql.catalog.postgres_versions import PostgresVersion
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
@@ -80,10 +80,9 @@ def is_set_returning(node: exp.Expr) -> bool:
     return isinstance(node, exp.Anonymous) and node.name in SET_FUNCTIONS
 
 
-def set_columns(
-    name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], Scalar], position: int | None, postgres: PostgresVersion
-) -> Columns:
-    """Bind a call of one of SET_FUNCTIONS.  bind: binds an argument.  Raises SqlErrors about the arguments."""
+def set_columns(function: exp.Expr, nodes: Sequence[exp.Expr], binder: Binder) -> Columns:
+    """Bind a call of one of SET_FUNCTIONS.  nodes: its arguments.  Raises SqlErrors about them."""
+    name, position, bind = function.name, position_of(function), binder.bind
     if any(isinstance(node, exp.Array) and not node.expressions for node in nodes):
         hint = "Explicitly cast to the desired type, for example ARRAY[]::integer[]."
         raise IndeterminateTypeError("cannot determine type of empty array", hint=hint, position=position)
@@ -91,7 +90,11 @@ def set_columns(
         nodes = [exp.Anonymous(this=CONFIGURATION_CALL, expressions=[copy_of(nodes[0])]), nodes[1]]
     if name == PUBLISHED_TABLES and len(nodes) == 1 and isinstance(nodes[0], exp.Variadic):
         return _of_search(name, [coerce(bind(nodes[0].this), _TEXTS)], position)
-    if name == PUBLISHED_TABLES and nodes and (len(nodes) > 1 or postgres.has_newer_catalog):
+    if (
+        name == PUBLISHED_TABLES
+        and nodes
+        and (len(nodes) > 1 or (binder.context.postgres.has_newer_catalog and not IS_BUILT_IN.is_on(function)))
+    ):
         return _of_search(name, [make_call("ARRAY", [coerce(bind(node), TEXT) for node in nodes], None)], position)
     return SET_FUNCTIONS[name](name, list(map(bind, nodes)), position)
 
@@ -110,7 +113,7 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
     """Bind a set-returning call in an expression, as one value.  Raises FeatureNotSupportedError."""
     name, position = node.name, position_of(node)
     check_set_place(node, binder)
-    columns = set_columns(name, arguments, binder.bind, position, binder.context.postgres)
+    columns = set_columns(node, arguments, binder)
     values = [value for _, value in columns]
     if len(columns) == 1:
         return values[0]

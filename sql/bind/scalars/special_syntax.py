@@ -45,10 +45,12 @@ from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BIT,
+    BOOL,
     BYTEA,
     DATE,
     INT,
     INTERVAL,
+    JSONB,
     NAME,
     NUMERIC,
     SMALLINT,
@@ -108,6 +110,8 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
         target = with_nan(target)
     if (function := _CAST_CALLS.get((operand.type.name, target.name))) is not None:
         operand = make_call(function, [operand], position_of(node))
+    if binder.context.postgres.casts_json_null and operand.type == JSONB and (target.is_numeric or target.base == BOOL):
+        operand = make_call("UNLESS_JSON_NULL", [operand], position_of(node))
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
     return cast_to(with_clock(operand, target, binder), target).exposing(target)

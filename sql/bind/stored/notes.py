@@ -84,6 +84,8 @@ class Notes:
         """The user's function that a call means."""
         self.operators: dict[int, OperatorDescriptor] = {}
         """The user's operator that a symbol means."""
+        self.extension_calls: dict[int | None, str] = {}
+        """The function of an operator that an extension has for built-in types."""
         self.casts: dict[int, CastUse] = {}
         """The user's cast that converts the value of a node."""
         self.implied: set[int | None] = set()

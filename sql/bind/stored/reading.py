@@ -11,7 +11,7 @@ from functools import lru_cache
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.bind.facts import HAS_IDS, NAMED_COLUMNS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
+from dsdb.sql.bind.facts import HAS_IDS, HAS_POSITIONS, NAMED_COLUMNS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
@@ -23,7 +23,7 @@ from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
-from dsdb.sql.catalog.virtual.pg_catalog import NEWER_TABLES
+from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, CATALOG_TABLES, NEWER_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_expression, parse_general
 from dsdb.sql.parse.trees import START, copy_of, find_all, walk
@@ -147,11 +147,26 @@ def _mark_selections(text: str, trees: Sequence[exp.Expr]) -> None:
         SELECTION.set(node, (text, number))
 
 
+def catalog_table_of(node: exp.Table) -> str:
+    """Return the name of the table of pg_catalog that an item of FROM may mean, also by a call; an empty text if there is none."""
+    name = CALLABLE_TABLES.get(node.this.name, "") if isinstance(node.this, exp.Anonymous) else node.name
+    return name if name in NEWER_TABLES and node.db in ("", PG_CATALOG) else ""
+
+
+def is_renamed_by_position(node: exp.Expr) -> bool:
+    """Tell whether the alias of an item of FROM, or that of a join around it, lists columns."""
+    above = node.find_ancestor(exp.Subquery, exp.Select)
+    return bool(node.alias_column_names) or (isinstance(above, exp.Subquery) and is_renamed_by_position(above))
+
+
 def _mark_catalog_tables(tree: exp.Expr) -> None:
     for node in find_all(tree, exp.Table):
-        if node.name in NEWER_TABLES:
+        if (name := catalog_table_of(node)) in CATALOG_TABLES and is_renamed_by_position(node):
+            # Positions are those of PostgreSQL 15.  Other versions store names (`stored_texts.for_all_versions`).
+            HAS_POSITIONS.put(node)
+        elif name:
             query, above = node.parent_select or tree, node.find_ancestor(exp.Subquery, exp.Select)
-            aliases = (node.alias_or_name, above and above.alias)  # the second is that of a join
+            aliases = (node.alias or node.this.name, above and above.alias)  # the second is that of a join
             columns = [each.name for each in find_all(query, exp.Column) if each.table and each.table in aliases]
             fields = [each.name for each in find_all(query, exp.Dot) if not columns]
             NAMED_COLUMNS.set(node, frozenset([*columns, *fields]))

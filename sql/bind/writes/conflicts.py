@@ -11,6 +11,7 @@ from dsdb.sql.bind.queries.state import Clause, Environment, allow_clauses
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import Conflict
 from dsdb.sql.catalog.policies import SELECT, UPDATE
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError, WrongObjectTypeError
@@ -101,9 +102,12 @@ def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | Scalar], li
     for key in raw:
         if isinstance(key, exp.Column):
             relation.column(key)
-    with in_formats(DEFAULT_FORMATS):  # as the expressions of indexes are
+    # The expressions of indexes are bound in the same way.
+    postgres, state.context.postgres = state.context.postgres, POSTGRES_15
+    with in_formats(DEFAULT_FORMATS):
         keys = [state.scalar(key.unnest(), scope, Clause.CONFLICT) for key in raw]
         given = conjuncts_of(None if where is None else state.condition(where.this, scope, Clause.WHERE))
+    state.context.postgres = postgres
     relation.check_reads(column_names([*keys, *given]))
     ids = {name: write.table.columns[at].column_id for name, at in relation.source.positions.items()}
     wanted: set[int | Scalar] = {ids[key.name] if isinstance(key, ColumnRef) else key for key in map(relation.expanded, keys)}

@@ -209,7 +209,7 @@ _ALL = (
         "functions, operators, and index support for 1-D arrays of integers",
         functions="""
             icount idx sort sort_asc sort_desc uniq subarray intset intarray_push_elem intarray_push_array intarray_del_elem
-            intset_subtract intset_union_elem boolop rboolop""",
+            intset_subtract intset_union_elem boolop rboolop _int_union _int_inter""",
         operator_classes="gin__int_ops gist__int_ops gist__intbig_ops",
         since=6,
     ),

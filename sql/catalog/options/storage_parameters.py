@@ -31,6 +31,7 @@ _VACUUM: Known = {
     "autovacuum_enabled": _BOOLEAN,
     "autovacuum_vacuum_threshold": _Values("integer", 0, _INT_MAX),
     "autovacuum_vacuum_insert_threshold": _Values("integer", -1, _INT_MAX),
+    "autovacuum_vacuum_max_threshold": _Values("integer", -1, _INT_MAX),
     "autovacuum_vacuum_scale_factor": _FACTOR,
     "autovacuum_vacuum_insert_scale_factor": _FACTOR,
     "autovacuum_vacuum_cost_delay": _FACTOR,
@@ -41,6 +42,7 @@ _VACUUM: Known = {
     "autovacuum_multixact_freeze_max_age": _Values("integer", 10_000, 2_000_000_000),
     "log_autovacuum_min_duration": _Values("integer", -1, _INT_MAX),
     "vacuum_index_cleanup": _Values("enum"),
+    "vacuum_max_eager_freeze_failure_rate": _Values("floating point", 0, 1),
     "vacuum_truncate": _BOOLEAN,
 }
 TOAST_PREFIX = "toast."

@@ -102,6 +102,7 @@ STATISTICS_VIEWS = {
         +jit_functions:int8 +jit_generation_time:float8 +jit_inlining_count:int8 +jit_inlining_time:float8 +jit_optimization_count:int8
         +jit_optimization_time:float8 +jit_emission_count:int8 +jit_emission_time:float8 +jit_deform_count:int8 +jit_deform_time:float8
         +parallel_workers_to_launch:int8 +parallel_workers_launched:int8 +stats_since:timestamptz +minmax_stats_since:timestamptz""",
+    "pg_stat_statements_info 12905": "dealloc:int8 stats_reset:timestamptz",
     "pg_stat_subscription 12244": """
         subid:oid subname:name +worker_type pid:int4 +leader_pid:int4 relid:oid received_lsn:pg_lsn last_msg_send_time:timestamptz
         last_msg_receipt_time:timestamptz latest_end_lsn:pg_lsn latest_end_time:timestamptz""",

@@ -18,8 +18,9 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.jobs.subscriptions import Subscription
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
+from dsdb.sql.catalog.postgres_versions import without_prefix
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, check_not_predefined
-from dsdb.sql.catalog.rights import Access, acting_role, has_only_root, role_ids
+from dsdb.sql.catalog.rights import Access, acting_role, administers, has_only_root, role_ids
 from dsdb.sql.catalog.roles import ROOT_ID, Membership, RoleDescriptor
 from dsdb.sql.ddl.core.checks import PRESENT_USER
 from dsdb.sql.ddl.core.plan import DdlPlan
@@ -58,6 +59,8 @@ from dsdb.sql.types.times.time_format import parse_timestamp
 from dsdb.sql.types.times.time_zone import time_zone
 
 _RESERVED = frozenset({"public", "none", "current_user", "session_user", "current_role", "user"})
+_ONLY_ADMIN = {"is_admin": True, "inherits": False, "can_set": False}
+"""The membership that the creator of a role gets as PostgreSQL 18."""
 _FIRST_ROLE = Notice(
     "this is the first role: from now on, users without a role cannot connect or run statements. Create one for each", severity="WARNING"
 )
@@ -121,6 +124,7 @@ class _RoleChange:
         self.subscriptions: Sequence[Subscription] = ()
         self._new_id = new_id
         self._present = acting_role(editor.catalog, session.current_user)
+        self._needs_admin = session.settings.postgres.has_role_administrators and not self._present.is_superuser
 
     def create(self, statement: CreateRoleStatement) -> Sequence[Notice]:
         """Create a role."""
@@ -136,9 +140,12 @@ class _RoleChange:
         for group in statement.options.groups:
             role = self._joined(role, self._role(group), {})
         self._editor.add_role(role)
+        if self._needs_admin:
+            granted = self._session.settings["createrole_self_grant"].lower()
+            self._join(self._present, role, {"is_admin": True, "inherits": "inherit" in granted, "can_set": "set" in granted})
         for names, is_admin in ((statement.options.members, False), (statement.options.admins, True)):
             for member in names:
-                self._join(self._role(member), role, {"is_admin": is_admin})
+                self._join(self._role(member), role, {"is_admin": True} if is_admin else {})
         return (_FIRST_ROLE,) if has_only_root(catalog) else ()
 
     def alter(self, statement: AlterRoleStatement) -> Sequence[Notice]:
@@ -162,6 +169,9 @@ class _RoleChange:
             if role.role_id == ROOT_ID and not (options.flags.get("is_superuser", True) and options.flags.get("can_login", True)):
                 raise FeatureNotSupportedError('role "root" stays a superuser who may log in')
             new = self._changed(role, options)
+            if new.inherits != role.inherits and self._session.settings.postgres.keeps_inheritance:
+                kept = [msgspec.structs.replace(each, inherits=role.inherits_by(each)) for each in role.member_of]
+                new = msgspec.structs.replace(new, member_of=tuple(kept))
             self._editor.replace_role(role, new)
             for member in options.members:
                 self._join(self._role(member), new, {})
@@ -194,7 +204,7 @@ class _RoleChange:
 
     def _with_setting(self, settings: Sequence[tuple[str, str]], change: SetStatement) -> tuple[tuple[str, str], ...]:
         """Return stored settings after SET or RESET.  Each new session checks whether its user may take a `role` among them."""
-        name = change.name.lower()
+        name = without_prefix(change.name.lower())
         if name == "all" and change.is_reset:
             return ()
         kept, value = dict(settings), self._session.setting(name) if change.is_current else change.value
@@ -265,9 +275,10 @@ class _RoleChange:
         return notices
 
     def _may_grant(self, group: RoleDescriptor) -> bool:
-        if self._present.is_superuser or (self._present.creates_roles and not group.is_superuser and group.role_id not in PREDEFINED_BY_ID):
-            return True
-        return any(each.is_admin and each.role_id == group.role_id for each in self._latest(self._present).member_of)
+        if self._present.is_superuser or group.is_superuser:
+            return self._present.is_superuser
+        is_managed = group.role_id == self._new_id if self._needs_admin else group.role_id not in PREDEFINED_BY_ID
+        return (self._present.creates_roles and is_managed) or administers(self._editor.catalog, self._present, group)
 
     def _join(self, member: RoleDescriptor, group: RoleDescriptor, options: Mapping[str, bool]) -> None:
         member = self._latest(member)
@@ -282,6 +293,9 @@ class _RoleChange:
         drafted = self._editor.catalog.changed(self._editor.changes)
         if member.role_id in role_ids(drafted, self._latest(group), is_inherited=False):
             raise InvalidGrantError(f'role "{group.name}" is a member of role "{member.name}"')
+        # PostgreSQL keeps the creator's membership beside a further grant.  Here, one membership has the options of both.
+        if not self._present.is_superuser and _membership(member, group, {}) == Membership(group.role_id, **_ONLY_ADMIN):
+            options = {"inherits": member.inherits, "can_set": True, **options, "is_admin": True}
         others = tuple([each for each in member.member_of if each.role_id != group.role_id])
         return msgspec.structs.replace(member, member_of=(*others, _membership(member, group, options)))
 
@@ -291,6 +305,8 @@ class _RoleChange:
         others = tuple([each for each in member.member_of if each.role_id != group.role_id])
         if others == member.member_of:
             return False
+        if self._needs_admin and member.role_id == self._present.role_id and _membership(member, group, {}).is_admin:
+            options = options or _ONLY_ADMIN
         left = (*others, _membership(member, group, options)) if options else others
         self._editor.replace_role(member, msgspec.structs.replace(member, member_of=left))
         return True
@@ -316,6 +332,10 @@ class _RoleChange:
         return changed
 
     def _check_may_change(self, role: RoleDescriptor) -> None:
+        if self._needs_admin and not administers(self._editor.catalog, self._present, role):
+            raise InsufficientPrivilegeError(
+                f'permission denied to change role "{role.name}"', hint="It needs CREATEROLE and ADMIN OPTION."
+            )
         if self._present.is_superuser or (self._present.creates_roles and not role.is_superuser and not role.replicates):
             return
         raise InsufficientPrivilegeError(f'permission denied to change role "{role.name}"')
@@ -326,6 +346,8 @@ class _RoleChange:
             if flag in options.flags and options.flags[flag] != getattr(role, flag) and not self._present.is_superuser:
                 raise InsufficientPrivilegeError("must be superuser to create superusers, or roles that replicate or bypass policies")
         changed = msgspec.structs.replace(role, **options.flags)
+        if self._needs_admin and changed.creates_databases != role.creates_databases and not self._present.creates_databases:
+            raise InsufficientPrivilegeError("only roles with the attribute CREATEDB may give or take it")
         if isinstance(options.connections_max, int):
             if options.connections_max < -1:
                 raise InvalidParameterError(f"invalid connection limit: {options.connections_max}")

@@ -62,8 +62,8 @@ _OVERLOADS: Mapping[str, Callable[..., Any]] = {
     "- intarray_del_elem(int4[], int4) -> int4[]": lambda array, item: _shortened(array, [each for each in _items(array) if each != item]),
     "- intset_subtract(int4[], int4[]) -> int4[]": lambda left, right: _as_set(set(_items(left)).difference(_items(right))),
     "| intset_union_elem(int4[], int4) -> int4[]": lambda array, item: _as_set((*_items(array), item)),
-    "|(int4[], int4[]) -> int4[]": lambda left, right: _as_set(_items(left) + _items(right)),
-    "&(int4[], int4[]) -> int4[]": lambda left, right: _as_set(set(_items(left)).intersection(_items(right))),
+    "| _int_union(int4[], int4[]) -> int4[]": lambda left, right: _as_set(_items(left) + _items(right)),
+    "& _int_inter(int4[], int4[]) -> int4[]": lambda left, right: _as_set(set(_items(left)).intersection(_items(right))),
     "@@ boolop(int4[], query_int) -> bool": _matches,
     "~~ rboolop(query_int, int4[]) -> bool": lambda query, array: _matches(array, query),
 }

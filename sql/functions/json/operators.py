@@ -87,3 +87,9 @@ def _define_editing() -> None:
 
 _define_access()
 _define_editing()
+define(
+    "UNLESS_JSON_NULL(jsonb) -> jsonb since=6",
+    duckdb="nullif({0}, 'null')",
+    evaluate=lambda text: None if text == "null" else text,
+    can_be_null=True,
+)

@@ -170,6 +170,8 @@ def _written_rights(parser: Parser) -> list[_Written]:
 
 def _objects(parser: Parser, *, is_default: bool) -> tuple[GrantedKind, bool, tuple[ObjectName, ...]]:
     """Return the kind of the objects, whether all of them are meant, and the names."""
+    if is_default and parser.take("LARGE", "OBJECTS"):
+        raise FeatureNotSupportedError("default privileges on large objects are not supported")
     if is_default:
         return GrantedKind(parser.expect_one("TABLES", "SEQUENCES", "SCHEMAS", "FUNCTIONS", "ROUTINES", "TYPES")[:-1]), True, ()
     if parser.take("ALL"):

@@ -182,6 +182,14 @@ async def kerberos_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     return [unused | {"pid": info.pid} for info in await all_sessions(view)]
 
 
+async def statement_info_rows(view: CatalogView, _: Wanted) -> list[Fields]:
+    """Return pg_stat_statements_info."""
+    infos, missing = await view.execution.services.cluster.statements()
+    warn(view, missing)
+    reset_us = max([view.execution.services.started_us, *[info.reset_us for info in infos]])
+    return [{"dealloc": sum({info.node_id: info.evictions for info in infos}.values()), "stats_reset": reset_us}]
+
+
 async def statement_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_statements: the runs of each form of statement, summed over all nodes."""
     infos, missing = await view.execution.services.cluster.statements()

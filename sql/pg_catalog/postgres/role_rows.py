@@ -41,7 +41,7 @@ def identity_rows(view: CatalogView) -> Rows:
             "rolconnlimit": role.connections_max,
             "rolpassword": role.password,
             "rolvaliduntil": role.valid_until,
-            "rolconfig": setting_texts(role.settings),
+            "rolconfig": setting_texts(role.settings, view),
         }
 
 
@@ -64,7 +64,7 @@ def shadow_rows(view: CatalogView) -> Rows:
                 "usebypassrls": role.bypasses_policies,
                 "passwd": role.password,
                 "valuntil": role.valid_until,
-                "useconfig": setting_texts(role.settings),
+                "useconfig": setting_texts(role.settings, view),
             }
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
+from dsdb.sql.catalog.postgres_versions import OWN_PREFIX
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows
 from dsdb.sql.session.settings.kinds import CONSTANTS, SETTINGS, SPELLINGS
 from dsdb.sql.session.settings.values import SUPERUSER_SETTINGS, Settings
@@ -49,13 +50,14 @@ def stored_setting_rows(view: CatalogView) -> Rows:
         found += [(object_oid(each.database_id), role_oid(role.role_id), role.settings_in(each.database_id)) for each in databases]
     for database, role_number, settings in found:
         if settings:
-            row: Fields = {"setdatabase": database, "setrole": role_number, "setconfig": setting_texts(settings)}
+            row: Fields = {"setdatabase": database, "setrole": role_number, "setconfig": setting_texts(settings, view)}
             yield row
 
 
-def setting_texts(settings: Iterable[tuple[str, str]]) -> tuple[str, ...] | None:
+def setting_texts(settings: Iterable[tuple[str, str]], view: CatalogView) -> tuple[str, ...] | None:
     """Return stored settings as `name=value`; None if there are none."""
-    return tuple([f"{SPELLINGS.get(name, name)}={value}" for name, value in settings]) or None
+    shown = SPELLINGS | {name: OWN_PREFIX + name for name in view.postgres.prefixed_settings}
+    return tuple([f"{shown.get(name, name)}={value}" for name, value in settings]) or None
 
 
 def cursor_rows(view: CatalogView) -> Rows:

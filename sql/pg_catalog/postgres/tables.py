@@ -118,6 +118,7 @@ _FETCHED_TABLES: Mapping[str, Callable[[CatalogView, Wanted], Awaitable[list[Fie
     "pg_stat_replication": publication_rows.sender_rows,
     "pg_stat_ssl": activity_rows.encryption_rows,
     "pg_stat_statements": activity_rows.statement_rows,
+    "pg_stat_statements_info": activity_rows.statement_info_rows,
     "pg_timezone_names": server_rows.time_zone_rows,
     **counter_rows.COUNTER_VIEWS,
     **subscription_rows.SUBSCRIPTION_VIEWS,

@@ -28,6 +28,7 @@ from dsdb.sql.bind.scalars.collations import in_locale
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15, POSTGRES_18, PostgresVersion
 from dsdb.sql.catalog.released.corrected_functions import is_outdated
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
@@ -36,8 +37,9 @@ from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.implication import follows
 from dsdb.sql.ir.properties import is_effect, is_same
+from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.rewriting import column_names, find_nodes, nodes_in, rewritten, substitute_parameters, with_names
-from dsdb.sql.ir.scalars import ColumnRef, Parameter, Scalar, column, conjuncts_of
+from dsdb.sql.ir.scalars import Cast, ColumnRef, Parameter, Scalar, column, conjuncts_of
 from dsdb.sql.plan.access.constraints import ConstraintReader, EntryReader
 from dsdb.sql.plan.access.spans import KeyAccess, primary_access
 from dsdb.sql.plan.assumptions import Assumptions, is_variable
@@ -130,12 +132,12 @@ def index_paths(
     return paths
 
 
-def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None) -> Scalar:
+def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None, postgres: PostgresVersion) -> Scalar:
     """Bind an expression of an index in UTC, in which its entries are computed.
 
     Released versions allowed expressions that depend on the time zone.  In another zone, no condition of a query equals such a one.
     """
-    context = BindContext(clause="INDEX", names=names)
+    context = BindContext(clause="INDEX", names=names, postgres=postgres)
     context.is_fixed = True
     with in_formats(DEFAULT_FORMATS):
         return bind_scalar(stored_tree(text, use, table, names), scope, context)
@@ -170,30 +172,35 @@ class _Definition(msgspec.Struct, frozen=True):
 def _definitions(table: TableDescriptor, indexes: Sequence[IndexDescriptor], names: Names | None) -> list[_Definition]:
     """Return the usable ones of some indexes.  They are cached with the table, unless it has users' objects, which change on their own."""
     known = rows_of(table).memo(_all_definitions) if names is None else {each.index_id: _definition(table, each, names) for each in indexes}
-    return [found for index in indexes if (found := known[index.index_id]) is not None]
+    return [found for index in indexes for found in known[index.index_id]]
 
 
-def _all_definitions(table: TableDescriptor) -> Mapping[int, _Definition | None]:
+def _all_definitions(table: TableDescriptor) -> Mapping[int, list[_Definition]]:
     return {index.index_id: _definition(table, index, None) for index in table.indexes}
 
 
-def _definition(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> _Definition | None:
+def _definition(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> list[_Definition]:
     if index.state is not IndexState.PUBLIC or is_outdated(table, index, names) or has_other_version(index):
-        return None
+        return []
     try:
-        bound = _bind_index(table, index, names)
+        forms = [_bind_index(table, index, names, POSTGRES_15)]
     except UndefinedObjectError:
-        return None  # it names a type that no column has
-    return _Definition(index, bound) if index.method else _ordered_index(table, index, bound)
+        return []  # it names a type that no column has
+    # The versions bind a cast of JSON differently.  It has the same value for all rows that the index has admitted.
+    if (parts := [*forms[0].keys, *forms[0].predicate]) and any(
+        type(node) is Cast and node.operands[0].type.is_json for node in own_nodes(*parts)
+    ):
+        forms.append(_bind_index(table, index, names, POSTGRES_18))
+    return [_Definition(index, bound) if index.method else _ordered_index(table, index, bound) for bound in forms]
 
 
-def _bind_index(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> BoundIndex:
+def _bind_index(table: TableDescriptor, index: IndexDescriptor, names: Names | None, postgres: PostgresVersion) -> BoundIndex:
     if index.predicate is None and not index.expressions:
         return BoundIndex()
     scope = _scope(table)
     with in_locale(index.locale):
-        predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
-        keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
+        predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names, postgres)
+        keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names, postgres) for found in index.expressions]
     return BoundIndex(keys, [] if predicate is None else conjuncts_of(normal_form(coerce_condition(predicate, "WHERE"))))
 
 
@@ -224,8 +231,7 @@ def bound_index(
     table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[Scalar], positions: Mapping[str, int], names: Names | None
 ) -> BoundIndex | None:
     """Return an index in terms of a query; None if it may lack rows that satisfy some conditions."""
-    usable = _definitions(table, [index], names)
-    return _for_query(usable[0], conjuncts, positions, None) if usable else None
+    return next(filter(None, (_for_query(each, conjuncts, positions, None) for each in _definitions(table, [index], names))), None)
 
 
 def _for_query(

@@ -87,6 +87,9 @@ def _declaring(scope: Scope, name: syntax.Name, variable: Variable) -> Scope:
 def _initializer(variable: Variable, default: Expression | None, line: int) -> Step:
     first = variable.type, None if variable.cursor is None else variable.name
     steps = [Step(lambda writer: writer.source.line(f"t[{variable.slot}], v[{variable.slot}] = {writer.source.bind(first)}"))]
+    if variable.cursor is not None:
+        is_named = "run.frame.execution.session.settings.postgres.names_bound_cursors"
+        steps.append(Step(lambda writer: writer.source.line(f"if not {is_named}: v[{variable.slot}] = None")))
     if default is not None:
         steps.append(assigning(variable, default))
     elif variable.type.domain is not None:

@@ -105,7 +105,7 @@ OF_SESSIONS = {
     "dsdb does not have this feature.": """
         allow_in_place_tablespaces:bool=off allow_system_table_mods:bool=off debug_discard_caches:integer=0 exit_on_error:bool=off
         jit_dump_bitcode:bool=off lo_compat_privileges:bool=off temp_tablespaces:string= update_process_title:bool=off
-        default_with_oids:bool=off ssl_renegotiation_limit:integer=0 +createrole_self_grant:string=""",
+        default_with_oids:bool=off ssl_renegotiation_limit:integer=0""",
     "Without effect: dsdb has no such parameter.": """
         debug_pretty_print:bool=on log_statement_sample_rate:real=1 wal_consistency_checking:string= wal_init_zero:bool=on
         wal_recycle:bool=on""",

@@ -151,6 +151,10 @@ def _search_path(text: str) -> str:
     return text
 
 
+def _self_grant(text: str) -> str | None:
+    return text if not text or {word.strip(" ").lower() for word in text.split(",")} <= {"set", "inherit"} else None
+
+
 def _zone_name(text: str) -> str | None:
     """Return the name of the time zone that SET TIME ZONE takes: hours east of Greenwich, or a name."""
     try:
@@ -229,6 +233,7 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "client_encoding": Setting("UTF8", "Encoding of text between client and node.", read=client_encoding),
     "client_min_messages": Setting("notice", "Least severity of messages to the client.", "enum", words=SEVERITIES),
+    "createrole_self_grant": Setting("", "As 18, what the creator of a role gets on it: set, inherit.", read=_self_grant, is_newer=True),
     "cron.launch_active_jobs": _bool("on", "Whether scheduled SQL runs. Set it for the database; a copy of one needs that."),
     "cron.timezone": Setting("GMT", "Time zone of the schedules of pg_cron. Set it for the database.", read=_zone_name),
     "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=read_date_style),

@@ -54,6 +54,50 @@ def test_one_statement_reads_a_table_in_both_versions(query: str) -> None:
     run(scenario)
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        "h::text FROM pg_database d (a, b, c, d, e, f, g, h)",
+        "h::text FROM (pg_database CROSS JOIN (SELECT 1) q) j (a, b, c, d, e, f, g, h)",
+        "* FROM pg_stat_get_wal()",
+        "* FROM pg_get_publication_tables('p')",
+        "a::int8 FROM pg_get_publication_tables('p') f (a)",
+        "(pg_get_publication_tables('p')).*",
+    ],
+)
+def test_a_view_reads_the_columns_that_its_author_saw(query: str) -> None:
+    async def scenario(older: Client) -> None:
+        clients = (older, await newer_client(older))
+        await older.script("CREATE TABLE t (a int); CREATE PUBLICATION p FOR TABLE t")
+        for author in clients:
+            await author.script(f"DROP VIEW IF EXISTS v; CREATE VIEW v AS SELECT {query}")
+            assert [await each.rows("TABLE v") for each in clients] == [await author.rows(f"SELECT {query}")] * 2
+
+    run(scenario)
+
+
+def test_an_index_on_a_cast_of_json_serves_both_versions() -> None:
+    async def scenario(older: Client) -> None:
+        newer, key = await newer_client(older), "((j -> 'a')::int)"
+        await newer.script(f"CREATE TABLE t (j jsonb); CREATE UNIQUE INDEX by_a ON t ({key}) WHERE {key} > 0")
+        for each in (older, newer):
+            await each.rows(f"""INSERT INTO t VALUES ('{{"a": 1}}') ON CONFLICT ({key}) WHERE {key} > 0 DO NOTHING""")
+            assert "by_a" in str(await each.rows(f"EXPLAIN SELECT * FROM t WHERE {key} = 1"))
+            assert await each.rows(f"SELECT {key} FROM t WHERE {key} = 1") == [(1,)]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("value", ["# a", "a # 2", "a + 1 + a", "a - 1", "a | 3 | a", "a & a"])
+def test_an_operator_of_intarray_brings_its_extension_into_dumps(value: str) -> None:
+    async def scenario(client: Client) -> None:
+        query = f"SELECT {value} FROM (VALUES (ARRAY[2, 1])) t (a)"
+        await client.rows(f"CREATE VIEW v AS {query}")
+        assert await client.rows("""SELECT "?column?" FROM v, pg_extension WHERE extname = 'intarray'""") == await client.rows(query)
+
+    run(scenario)
+
+
 def test_set_not_null_is_refused_if_it_cannot_reach_the_children() -> None:
     async def scenario(older: Client) -> None:
         newer = await newer_client(older)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15, PostgresVersion
 from dsdb.sql.errors import InvalidFunctionDefinitionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.trees import find_all
@@ -51,7 +52,7 @@ class ResultForm(NamedTuple):
     is_row: bool
 
 
-def result_form(call: RoutineCall, columns: Sequence[SqlType] | None) -> ResultForm:
+def result_form(call: RoutineCall, columns: Sequence[SqlType] | None, postgres: PostgresVersion = POSTGRES_15) -> ResultForm:
     """Check the types of the last statement's columns, for a routine that does not return `void`.
 
     columns: None if the statement has no rows.  Raises InvalidFunctionDefinitionError.
@@ -64,7 +65,7 @@ def result_form(call: RoutineCall, columns: Sequence[SqlType] | None) -> ResultF
         return InvalidFunctionDefinitionError(f"return type mismatch in function declared to return {shown}", detail=detail)
 
     if columns is None:
-        raise mismatch("Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.")
+        raise mismatch(f"Function's final statement must be SELECT or {postgres.returning_commands} RETURNING.")
     is_row = result.is_row
     is_whole = len(columns) == 1 and (not is_row or (columns[0].is_row and not call.routine.is_procedure))
     if is_whole and _converts(columns[0], result):
