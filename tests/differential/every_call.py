@@ -213,7 +213,7 @@ def _written(name: str, arguments: Sequence[str]) -> str:
     if name in ("~~", "~~*"):
         like = "LIKE" if name == "~~" else "ILIKE"
         return f"({arguments[0]} {like} {arguments[1]}{f' ESCAPE {arguments[2]}' if len(arguments) > 2 else ''})"
-    if name[0].isalpha():
+    if name[0].isidentifier():
         return f"{name}({', '.join(arguments)})"
     return f"({arguments[0]} {name} {arguments[1]})"
 

@@ -37,12 +37,14 @@ def answer(connection: psycopg.Connection, code: str) -> list[str]:
 
 def differences(connection: psycopg.Connection, script: Path, *, with_messages: bool) -> Iterator[str | None]:
     """Yield for each statement of a script how PostgreSQL's answer differs; None if it does not."""
+    present = "DEFAULT"
     for block in script.read_text().strip().split("\n\n"):
         statement, _, output = block.partition("\n---\n")
         if not (code := "\n".join(line for line in statement.split("\n") if not line.startswith("#"))):
             continue
         user = re.match(r"-- session (\w+)\n", code)
-        answer(connection, f"SET SESSION AUTHORIZATION {user[1] if user else 'DEFAULT'}")
+        if (wanted := user[1] if user else "DEFAULT") != present:  # it would undo SET ROLE
+            answer(connection, f"SET SESSION AUTHORIZATION {(present := wanted)}")
         theirs, ours = answer(connection, code), [line for line in output.split("\n") if not line.startswith(("notice: ", "warning: "))]
         if _ERROR.match(ours[0]):
             ours, theirs = [lines[:1] if with_messages else [lines[0][:5]] for lines in (ours, theirs)]

@@ -76,7 +76,7 @@ def in_quotes(text: str) -> str:
 
 
 def written(name: str, arguments: Sequence[str]) -> str:
-    if name[0].isalpha():
+    if name[0].isidentifier():
         return f"{name}({', '.join(arguments)})"
     return f"{name} {arguments[0]}" if len(arguments) == 1 else f" {name} ".join(arguments)
 
@@ -169,7 +169,7 @@ def test_indexes_change_no_result(peers: tuple[Dsdb, Postgres], code: str, metho
     fill(peers, table, {"v": code}, values)
     change(peers, f"UPDATE {table} SET v = {'array_remove(v, NULL)' if code.endswith('[]') else 'v'}")
     change(peers[:1], f"CREATE INDEX ON {table} USING {method} (v)")
-    tests = [each for each in OVERLOADS.values() if each.result == "bool" and not each.name[0].isalpha() and code in each.arguments]
+    tests = [each for each in OVERLOADS.values() if each.result == "bool" and not each.name[0].isidentifier() and code in each.arguments]
     conditions = []
     for name, codes in [*[(each.name, each.arguments) for each in tests], *[(name, (code, code)) for name in ("=", "@>", "<@")]] * 6:
         texts = [quoted(values.of(each).replace(",NULL", "").replace("{NULL", '{"a"')) + f"::{each}" for each in codes]

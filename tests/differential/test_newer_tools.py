@@ -9,6 +9,9 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from dsdb.cli.migrate.migration import Migration
+from dsdb.cli.migrate.roles import Roles
+from dsdb.cli.migrate.servers import Server
 from dsdb.cli.processes import ProcessCluster
 from tests.clients.install import find_newer
 from tests.deployment.loopback import wait_until
@@ -54,7 +57,7 @@ def rows(target: str, query: str) -> list[Any]:
     "query",
     [
         """SELECT relname, attnum, attname, atttypid = 21 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-        WHERE relkind IN ('r', 'v') AND attnum > 0 AND (relnamespace = 11 OR relname = 'pg_stat_statements')""",
+        WHERE relkind IN ('r', 'v') AND attnum > 0 AND (relnamespace = 11 OR relname ~ '^pg_stat_statements')""",
         "SELECT oid, rolname FROM pg_roles WHERE rolname ~ '^pg_'",
         "SELECT name FROM pg_settings WHERE name ~ '^(enable_|io_|lc_|vacuum_)|parallel'",
     ],
@@ -102,3 +105,33 @@ def test_a_subscriber_copies_and_follows(pair: Pair) -> None:
     wait_until(lambda: rows(target, "TABLE t") == [(2, -2)])
     assert rows(target, "SELECT srrelid::regclass FROM pg_subscription_rel") == [("t",)]
     pair.tools.load(target, "DROP SUBSCRIPTION s")
+
+
+def test_the_version_of_a_database_survives_a_dump_through_postgres(pair: Pair) -> None:
+    here, there = (make_conninfo(each, dbname="switched") for each in (pair.node, pair.postgres))
+    pair.tools.load(pair.node, "CREATE DATABASE switched; ALTER DATABASE switched SET postgres_version = 15")
+    pair.tools.load(pair.postgres, pair.tools.dump(here, "--create"))
+    pair.tools.load(pair.node, f"DROP DATABASE switched WITH (FORCE);\n{pair.tools.dump(there, '--create')}")
+    with psycopg.connect(here) as connection:
+        assert connection.info.server_version == 150_000
+
+
+def test_a_migration_carries_maintain_and_the_administrators_of_roles(pair: Pair) -> None:
+    with contextlib.ExitStack() as exits:
+        source, target = Server(new_database(pair.postgres, "moved"), is_dsdb=False), Server(new_database(pair.node, "moved"), is_dsdb=True)
+        roles = Roles(exits.enter_context(contextlib.closing(Migration(source, target))))
+        for server in (source, target):
+            server.rows("CREATE ROLE made; CREATE TABLE public.t (a int); GRANT ALL ON public.t TO made")
+        source.rows("GRANT made TO pgdump_ann WITH ADMIN TRUE, INHERIT FALSE, SET FALSE")
+        roles.remember(roles.read(source), roles.read(target))
+        assert roles.carry() == ["membership of pgdump_ann in made", "MAINTAIN ON TABLE public.t for made"]
+        source.rows("REVOKE MAINTAIN ON public.t FROM made")
+        roles.carry()
+        assert target.rows("SELECT has_table_privilege('made', 'public.t', 'MAINTAIN')") == [(False,)]
+
+
+def test_the_statistics_of_statements_tell_their_last_reset(pair: Pair) -> None:
+    with psycopg.connect(pair.node, autocommit=True) as connection:
+        [(before,)] = connection.execute("SELECT stats_reset FROM pg_stat_statements_info")
+        connection.execute("SELECT pg_stat_statements_reset()")
+        assert connection.execute("SELECT dealloc, stats_reset > %s FROM pg_stat_statements_info", [before]).fetchall() == [(0, True)]

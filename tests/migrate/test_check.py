@@ -172,7 +172,8 @@ def test_the_grants_of_one_membership_are_joined(monkeypatch: pytest.MonkeyPatch
     rows = [("guest", made), ("team", made), ("team", plain), ("vault", made), ("vault", plain | {"inherit_option": False})]
     monkeypatch.setattr(Server, "rows", lambda *_: [(group, "ann", True, grant) for group, grant in rows])
     expected = {("team", "ann"): ("ADMIN OPTION",), ("vault", "ann"): ("ADMIN OPTION", "INHERIT FALSE")}
-    assert definitions.memberships(Server("", is_dsdb=False)) == expected
+    found = definitions.memberships(Server("", is_dsdb=False))
+    assert {pair: options for pair, (options, gives_rights) in found.items() if gives_rights} == expected
 
 
 def test_a_partition_that_postgres_13_lists_twice_has_its_columns_once() -> None:

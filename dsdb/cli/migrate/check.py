@@ -17,6 +17,7 @@ from dsdb.cli.migrate import definitions
 from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.progress import progress
 from dsdb.cli.migrate.relations import MATERIALIZED_VIEW, SEQUENCE, TABLE, Relation, closed_to_owners, is_empty, relations_of
+from dsdb.cli.migrate.role_facts import MAINTAIN_SINCE
 from dsdb.cli.migrate.routines import PathUser, path_users
 from dsdb.cli.migrate.schema import shown
 from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
@@ -81,6 +82,7 @@ def _of_version(migration: Migration) -> Iterator[Finding]:
     seen, newest = migration.version_of_target(), max(POSTGRES_VERSIONS)
     if migration.postgres_version is None and int(seen) < min(migration.source.version, int(newest)):
         problem = f"the source is PostgreSQL {migration.source.version}, and applications will see version {seen} in dsdb"
+        problem += ", so grants of MAINTAIN are not followed" if migration.source.version >= MAINTAIN_SINCE else ""
         yield Finding(problem, f"Begin with --postgres {newest}, or set postgres_version for the database later.", is_blocking=False)
 
 

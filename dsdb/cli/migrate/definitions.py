@@ -54,16 +54,15 @@ def role_statements(source: Server, existing: Collection[str]) -> Iterator[str]:
             yield f"COMMENT ON ROLE {quoted_name(name)} IS {quoted_text(comment)}"
         for setting in role["rolconfig"] or ():
             yield f"ALTER ROLE {quoted_name(name)} {set_clause(setting)}"
-    for (group, member), options in memberships(source).items():
-        if group in new or member in new:
+    for (group, member), (options, gives_rights) in memberships(source).items():
+        if gives_rights and (group in new or member in new):
             yield f"GRANT {quoted_name(group)} TO {quoted_name(member)}{' WITH ' if options else ''}{', '.join(options)}"
 
 
-def memberships(server: Server) -> dict[tuple[str, str], tuple[str, ...]]:
-    """Return the options of GRANT for each group and member, whoever has granted them.
+def memberships(server: Server) -> dict[tuple[str, str], tuple[tuple[str, ...], bool]]:
+    """Return the options of GRANT for each group and member, whoever has granted them, and whether the member gets any rights.
 
-    PostgreSQL 16 and later make the creator of a role its member without any of its rights, only to administer it.  Such a membership is
-    left out: in dsdb, CREATEROLE gives that.
+    PostgreSQL 16 and later make the creator of a role its member without any of its rights, only to administer it.
     """
     grants: dict[tuple[str, str, bool], list[dict[str, Any]]] = {}
     for group, member, inherits, grant in server.rows("""
@@ -73,9 +72,9 @@ def memberships(server: Server) -> dict[tuple[str, str], tuple[str, ...]]:
     found = {}
     for (group, member, inherits), granted in grants.items():
         is_admin, is_inherited, may_set = (any(grant[f"{name}_option"] for grant in granted) for name in ("admin", "inherit", "set"))
-        if is_inherited or may_set:
+        if is_admin or is_inherited or may_set:
             options = {"ADMIN OPTION": is_admin, f"INHERIT {is_inherited}".upper(): is_inherited != inherits, "SET FALSE": not may_set}
-            found[group, member] = tuple([option for option, is_given in options.items() if is_given])
+            found[group, member] = tuple([option for option, is_given in options.items() if is_given]), is_inherited or may_set
     return found
 
 

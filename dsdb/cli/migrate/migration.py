@@ -19,6 +19,7 @@ import msgspec
 from dsdb.cli.migrate.relations import Relation, relations_of
 from dsdb.cli.migrate.servers import DSDB_VERSION, OWN_NAME, MigrationError, Server, ServerError
 from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, STATE_SETTING, MigrationState
+from dsdb.sql.catalog.postgres_versions import without_prefix
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 COMPARISON_SETTING = f"{OWN_NAME}.comparison"
@@ -54,7 +55,8 @@ def digest(text: str) -> str:
 def database_settings(server: Server, database: str) -> dict[str, str]:
     """Return what ALTER DATABASE has set."""
     query = "SELECT unnest(setconfig) FROM pg_db_role_setting s JOIN pg_database d ON d.oid = setdatabase WHERE setrole = 0 AND datname = "
-    return dict(setting.split("=", 1) for setting in server.column(query + quoted_text(database)))
+    pairs = [setting.split("=", 1) for setting in server.column(query + quoted_text(database))]
+    return {without_prefix(name): value for name, value in pairs}
 
 
 class Migration:

@@ -13,16 +13,19 @@ import msgspec
 from dsdb.cli.migrate import definitions
 from dsdb.cli.migrate.relations import is_users_schema
 from dsdb.cli.migrate.servers import OWN_NAME, Server
+from dsdb.sql.catalog.postgres_versions import OWN_PREFIX
 from dsdb.sql.text.names import quoted_name, quoted_text
 
 _RIGHTS = {
     "r": "SELECT", "a": "INSERT", "w": "UPDATE", "d": "DELETE", "D": "TRUNCATE", "x": "REFERENCES", "t": "TRIGGER",
-    "X": "EXECUTE", "U": "USAGE", "C": "CREATE", "c": "CONNECT", "T": "TEMPORARY",
+    "X": "EXECUTE", "U": "USAGE", "C": "CREATE", "c": "CONNECT", "T": "TEMPORARY", "m": "MAINTAIN",
 }  # fmt: skip
-"""By their letters in an `aclitem`.  MAINTAIN is left out, because one of the servers may lack it."""
+"""By their letters in an `aclitem`."""
+_ADMINISTRATORS_SINCE, MAINTAIN_SINCE = 16, 17
+"""Versions of PostgreSQL."""
 _NAME = r'(?:"[^"]*")+|[^"=/]*'
 _ITEM = re.compile(rf"({_NAME})=([\w*]*)/({_NAME})")
-_OWN_SETTINGS = re.compile(rf"(isolation_mode=|postgres_version=|{OWN_NAME}\.)")
+_OWN_SETTINGS = re.compile(rf"(isolation_mode=|{re.escape(OWN_PREFIX)}postgres_version=|{OWN_NAME}\.)")
 _THIS_DATABASE = "(SELECT oid FROM pg_database WHERE datname = current_database())"
 
 
@@ -52,6 +55,8 @@ class Fact(msgspec.Struct, frozen=True):
     """For a right: its object, with the owner."""
     runs_alone: bool = False
     """dsdb refuses its statement in a transaction."""
+    since: int = 0
+    """The first version of PostgreSQL that has it, if 15 does not.  The schema is loaded as 15, so such a fact may be carried later."""
 
 
 class Facts(msgspec.Struct, frozen=True):
@@ -66,8 +71,8 @@ class Facts(msgspec.Struct, frozen=True):
     """Whether the user may read the hashes."""
 
 
-def facts_of(server: Server, database: str) -> Facts:
-    """Read the facts.  database: how their statements name the server's database."""
+def facts_of(server: Server, database: str, version: int) -> Facts:
+    """Read the facts.  database: how their statements name the server's database.  version: of PostgreSQL, which both have."""
     roles, hashes = server.column("SELECT to_jsonb(r) FROM pg_roles r ORDER BY rolname"), definitions.password_hashes(server)
     lists = [row for query in _lists_of_rights(server, database) for row in server.rows(query)]
     facts = [
@@ -77,6 +82,7 @@ def facts_of(server: Server, database: str) -> Facts:
         *_of_settings(server, database),
         *(fact for row in lists for fact in _of_rights(*row)),
     ]
+    facts = [fact for fact in facts if fact.since <= version]
     objects = frozenset(["", *(_object(prefix, on, owner) for prefix, on, owner, _, _ in lists)])
     return Facts({fact.subject: fact for fact in facts}, frozenset(role["rolname"] for role in roles), objects, hashes is not None)
 
@@ -101,11 +107,12 @@ def _of_role(role: dict[str, object], password_hash: str | None) -> Iterator[Fac
 
 
 def _of_memberships(server: Server) -> Iterator[Fact]:
-    for (group, member), options in definitions.memberships(server).items():
+    for (group, member), (options, gives_rights) in definitions.memberships(server).items():
         if not member.startswith("pg_"):
             named, who = quoted_name(group), quoted_name(member)
             give = f"GRANT {named} TO {who}{' WITH ' if options else ''}{', '.join(options)}"
-            yield Fact(Kind.MEMBERSHIP, f"membership of {who} in {named}", (member, group), give, f"REVOKE {named} FROM {who}")
+            take, since = f"REVOKE {named} FROM {who}", 0 if gives_rights else _ADMINISTRATORS_SINCE
+            yield Fact(Kind.MEMBERSHIP, f"membership of {who} in {named}", (member, group), give, take, since=since)
 
 
 def _of_database(server: Server, database: str) -> Iterator[Fact]:
@@ -169,6 +176,9 @@ def _of_rights(prefix: str, on: str, owner: str, items: list[str] | None, defaul
     present, default = _parsed(items or ()), _parsed(default_items or ())
     for one in [*(one for one in present if one not in default), *(one for one in default if one not in present)]:
         grantee, right, grantor, is_option = one
+        since = MAINTAIN_SINCE if right == "MAINTAIN" else 0
+        if since and grantee == owner:
+            continue  # as 15, dsdb does not list it
         who, option = quoted_name(grantee) if grantee else "PUBLIC", "GRANT OPTION FOR " if is_option else ""
         give = f"{prefix}GRANT {right} {on} TO {who}{' WITH GRANT OPTION' if is_option else ''}"
         take = f"{prefix}REVOKE {option}{right} {on} FROM {who} CASCADE"
@@ -177,7 +187,7 @@ def _of_rights(prefix: str, on: str, owner: str, items: list[str] | None, defaul
             subject += f" by {quoted_name(grantor)}"
             give, take = (f"SET LOCAL ROLE {quoted_name(grantor)}; {statement}; SET LOCAL ROLE NONE" for statement in (give, take))
         statements = (give, take) if one in present else (take, give)
-        yield Fact(Kind.RIGHT, subject, tuple(filter(None, (grantee, grantor))), *statements, on=_object(prefix, on, owner))
+        yield Fact(Kind.RIGHT, subject, tuple(filter(None, (grantee, grantor))), *statements, on=_object(prefix, on, owner), since=since)
 
 
 def _parsed(items: list[str] | tuple[()]) -> dict[tuple[str, str, str, bool], None]:

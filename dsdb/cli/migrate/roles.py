@@ -11,6 +11,7 @@ password.  Nothing is derived from an MD5 password.
 """
 
 from collections.abc import Collection, Iterator
+from functools import cached_property
 
 import msgspec
 
@@ -63,7 +64,12 @@ class Roles:
 
     def read(self, server: Server) -> Facts:
         """Return a server's facts, with statements for the follower."""
-        return facts_of(server, self._database)
+        return facts_of(server, self._database, self._version)
+
+    @cached_property
+    def _version(self) -> int:
+        migration = self._migration
+        return min(migration.source.version, int(migration.postgres_version or migration.version_of_target()))
 
     def differences(self) -> RoleDifferences:
         """Compare the servers."""
@@ -96,7 +102,7 @@ class Roles:
         """Take the differences between the leader's facts and the follower's as intended."""
         marks = {_shared(name) for name in here.roles & there.roles if not name.startswith("pg_")}
         for fact, ours, theirs in _pairs(here, there):
-            if fact.kind is Kind.PASSWORD or _value(ours) != _value(theirs):
+            if fact.kind is Kind.PASSWORD or (_value(ours) != _value(theirs) and not fact.since):
                 marks |= {_mark(self._leader, fact, ours), _mark(self._follower, fact, theirs)}
         if (known := tuple(sorted(marks))) != self._migration.state.known_roles:
             self._migration.save(known_roles=known)
