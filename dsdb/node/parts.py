@@ -344,6 +344,7 @@ class NodeParts:
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
             learn_nodes=lambda: self.membership.learn_all_nodes(self.router),
             absent_nodes=partial(absent_nodes, self.peers, self.directory, self.identity.node_id),
+            is_only_node=lambda: len(self.directory.entries()) == 1,
             on_catalog=lambda catalog: self.store.cluster_format.adopt(catalog.format),
             on_format=lambda old, new: self.events.record("version", RangeId(0), f"the cluster's version was raised from {old} to {new}"),
             format_of_texts=partial(format_of_texts, lambda database: SessionState(database=database)),

@@ -105,6 +105,16 @@ class TxnReads(TxnWrites, eq=False):
             self._weak = None if level is Isolation.SERIALIZABLE else WeakLevel(level, self._snapshot, self._buffer)
         self.isolation = level
 
+    def end_snapshot(self) -> None:
+        """Continue under READ COMMITTED if it is serializable and has not written.  Its reads so far become checked ones (rule 36)."""
+        if self._weak is not None or self._past is not None or self._buffer.by_key or self._flushed is not None:
+            return
+        self.isolation, self._weak = Isolation.READ_COMMITTED, WeakLevel(Isolation.READ_COMMITTED, self._snapshot, self._buffer)
+        if self._snapshot.ts is not None:
+            self._weak.checks = self._snapshot.conditions(())
+            self._weak.note_timestamp(self._snapshot.ts, self._snapshot.taken_at_s)
+        self.begin_statement()
+
     def begin_statement(self) -> None:
         """Under READ COMMITTED, let the next read take a new timestamp.  Under REPEATABLE READ, note that the snapshot is final."""
         if self._weak is not None:

@@ -2,6 +2,7 @@
 
     system_key("catalog", "version")            the version, to which each change adds one, and the format (`catalog_format`)
     system_key("catalog", "changes")            which descriptors the latest versions changed, so that a node reads only these
+    system_key("catalog", "earlier_changes")    the same for more versions; only each LATEST_VERSIONS-th version writes it
     system_key("catalog", "cuts")               the cuts of the last version that had any (`published_cuts`)
     system_key("next_id", "descriptor")         next id of a role, database, schema, table or sequence
     system_key("role" | "database" | "schema" | "table" | "sequence", id)     descriptors, as MessagePack
@@ -64,9 +65,13 @@ from dsdb.storage.keys import Span, point_span, prefix_span, system_key
 
 VERSION_KEY = system_key("catalog", "version")
 CHANGES_KEY = system_key("catalog", "changes")
+EARLIER_CHANGES_KEY = system_key("catalog", "earlier_changes")
 CUTS_KEY = system_key("catalog", "cuts")
 CHANGES_MAX = 512
 """Length of the list of changes, in descriptors.  A node that is further behind reads the whole catalogue."""
+LATEST_VERSIONS = 16
+"""Versions whose changes every commit stores.  The whole list is several times as large as a usual change."""
+_FORMAT_OF_EARLIER_CHANGES = 6
 READ_ROWS_MAX = 128
 """Descriptors that one request reads."""
 NEXT_ID_KEY = system_key("next_id", "descriptor")
@@ -106,7 +111,9 @@ class NewVersion(msgspec.Struct, frozen=True, array_like=True):
         assert known.version + 1 == self.version, (known.version, self.version)
         check_format(self.format)
         news = await _decoded_in_slices(self.rows)
-        return await known.later(self.version, _latest((*known.recent, VersionChange(self.version, tuple(news)))), news, self.format)
+        recent = (*known.recent, VersionChange(self.version, tuple(news)))
+        is_cut = self.version % LATEST_VERSIONS == 0 or len(news) >= CHANGES_MAX
+        return await known.later(self.version, _latest(recent) if is_cut else recent, news, self.format)
 
 
 class Cut(msgspec.Struct, array_like=True):
@@ -181,11 +188,12 @@ def _version_and_format(stored: bytes | None) -> tuple[int, int]:
 
 async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalog:
     """Read the catalogue at the transaction's timestamp.  known: an earlier version; then only the changes since are read."""
-    stored_version, stored_changes = await txn.get([VERSION_KEY, CHANGES_KEY])
+    stored_version, *stored_changes = await txn.get([VERSION_KEY, EARLIER_CHANGES_KEY, CHANGES_KEY])
     version, format = _version_and_format(stored_version)
     if known is not None and known.version == version:
         return known
-    recent = () if stored_changes is None else _decoded(_decode_changes, stored_changes, "list of changes")
+    listed = {each.version: each for stored in stored_changes if stored for each in _decoded(_decode_changes, stored, "list of changes")}
+    recent = tuple([listed[number] for number in sorted(listed)])
     if known is not None and 0 <= known.version < version:
         missed = [change for change in recent if known.version < change.version <= version]
         if len(missed) == version - known.version:
@@ -308,7 +316,10 @@ async def write_changes(
         await pause_after(count)
     version, format = catalog.version + 1, await format_after(changes, max(catalog.format, least_format))
     txn.put(VERSION_KEY, _encode((version, format)))
-    txn.put(CHANGES_KEY, _encode(_latest((*catalog.recent, VersionChange(version, tuple(news))))))
+    recent, is_divided = (*catalog.recent, VersionChange(version, tuple(news))), format >= _FORMAT_OF_EARLIER_CHANGES
+    txn.put(CHANGES_KEY, _encode(_latest(recent[-LATEST_VERSIONS:] if is_divided else recent)))
+    if is_divided and version % LATEST_VERSIONS == 0:
+        txn.put(EARLIER_CHANGES_KEY, _encode(_latest(recent)))
     if cuts:
         txn.put(CUTS_KEY, _encode((version, cuts)))
     return NewVersion(version, format, tuple(rows))

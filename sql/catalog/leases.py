@@ -109,7 +109,7 @@ class CatalogLeases(NodeLease):
     notify(notice, answers): has all other live nodes `answer`, and notes each answer as it comes.  It may miss some; their leases expire.
     outdated_nodes(format): returns the members of the cluster that do not know a format of the catalogue.
     learn_nodes: asks all nodes which members and versions they know, so that `outdated_nodes` misses none.
-    absent_nodes: returns the other members that `notify` cannot reach now.
+    absent_nodes: returns the other members that `notify` cannot reach now.  is_only_node: tells that there are no other members.
     on_format(old, new): is called when a change of this node has raised the version of the cluster.
     """
 
@@ -123,6 +123,7 @@ class CatalogLeases(NodeLease):
         outdated_nodes: Callable[[int], Awaitable[Sequence[int]]] = _no_nodes,
         learn_nodes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         absent_nodes: Callable[[], Sequence[int]] = tuple,
+        is_only_node: Callable[[], bool] = bool,
         on_catalog: Callable[[Catalog], None] = lambda _: None,
         on_format: Callable[[int, int], None] = lambda _old, _new: None,
         format_of_texts: Callable[[Catalog, Changes], int] = lambda catalog, _: catalog.format,
@@ -131,7 +132,7 @@ class CatalogLeases(NodeLease):
     ) -> None:
         super().__init__(node_id, transactions, fresh_timestamp, on_catalog, duration_ms, trust)
         self._format_of_texts, self._on_format = format_of_texts, on_format
-        self._notify, self.absent_nodes = notify, absent_nodes
+        self._notify, self.absent_nodes, self._is_only_node = notify, absent_nodes, is_only_node
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
         self.barrier_waits = 0
         """Statements that wait for a barred table now."""
@@ -345,6 +346,9 @@ class CatalogLeases(NodeLease):
                 until = await self.raise_barriers(barred, owner)
             elif promise is not None:
                 await self._outwait_absent(may_wait=exclusion is None)
+                if exclusion is not None:
+                    # The commit then carries the statement's reads, which saves their refresh after the promises.
+                    txn.end_snapshot()
             catalog = await self._lock_version(txn, waits=promise is None)
             check(catalog)
             _check_not_barred(barred, catalog, owner)
@@ -536,19 +540,25 @@ class CatalogLeases(NodeLease):
 
     async def _ask(self, notice: VersionNotice, answers: Answers) -> None:
         """Give a notice to all nodes, and note the answers that come in time.  This one always learns its version."""
+        if self._is_only_node():
+            await self._ask_own(notice, answers)
+            return
         failure: PortError | SqlError | None = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._ask_others, notice, answers)
             try:
-                await self._learn(notice)
-                with trio.move_on_after(NOTIFY_SECONDS):
-                    if (own := await self.answer(notice)) is not None:
-                        answers[self.node_id] = own
+                await self._ask_own(notice, answers)
             except (PortError, SqlError) as error:
                 # Raise it outside the nursery, which would wrap it in an ExceptionGroup.
                 failure = error
         if failure is not None:
             raise failure
+
+    async def _ask_own(self, notice: VersionNotice, answers: Answers) -> None:
+        await self._learn(notice)
+        with trio.move_on_after(NOTIFY_SECONDS):
+            if (own := await self.answer(notice)) is not None:
+                answers[self.node_id] = own
 
     async def _ask_others(self, notice: VersionNotice, answers: Answers) -> None:
         with trio.move_on_after(NOTIFY_SECONDS):

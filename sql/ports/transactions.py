@@ -149,6 +149,9 @@ class Transaction(Protocol):
     def begin_statement(self) -> None:
         """Begin a later statement.  Under READ COMMITTED, the next read takes a new timestamp.  No read may be in progress."""
 
+    def end_snapshot(self) -> None:
+        """Continue under READ COMMITTED if it is serializable and has not written.  Its reads so far become `checked` ones."""
+
     def nested_statement(self) -> AbstractContextManager[None]:
         """Under READ COMMITTED, read and write at a new timestamp, and then return to that of the statement around (rule 47)."""
 

@@ -305,7 +305,7 @@ class StatementExecutor:
             # Each run needs its own commit, which empties temporary tables.
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
-        if may_run_in_one_commit(statement) and self._services.catalogs.can_get_promises():
+        if may_run_in_one_commit(statement, session) and self._services.catalogs.can_get_promises():
             result = await _run_in_one_commit(self._transactions, session, statement, parameters)
             if result is not None:
                 return result

@@ -129,6 +129,12 @@ class LocalTransaction:
     def set_isolation(self, level: Isolation) -> None:
         self.isolation = level
 
+    def end_snapshot(self) -> None:
+        if self.isolation is Isolation.SERIALIZABLE and not self.writes:
+            self.isolation = Isolation.READ_COMMITTED
+            self._check(self._read_spans)
+            self.begin_statement()
+
     def begin_statement(self) -> None:
         if self.isolation is Isolation.READ_COMMITTED:
             self._start_ts, self._read_ts, self._read_spans = self.start_ts, None, []

@@ -20,8 +20,9 @@ from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, CreateSchemaStatement, DropDatabaseStatement
 from dsdb.sql.parse.schema.indexes import CreateIndexStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import CommentStatement, Definition, DropObjects
-from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
+from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement, SequenceOptions
 from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
+from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CreateTypeStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 from dsdb.sql.parse.session.transactions import LockStatement
@@ -136,11 +137,17 @@ def needs_implicit_txn_block(statement: ParsedStatement) -> bool:
     return isinstance(tree, CopyStatement | ImportStatement)
 
 
-def may_run_in_one_commit(statement: ParsedStatement) -> bool:
+def may_run_in_one_commit(statement: ParsedStatement, session: Session) -> bool:
     """Tell whether a statement outside a transaction is first tried as one commit without locks (rule 55)."""
     tree = statement.tree
+    if type(tree) in ROW_STATEMENTS:
+        return False
     if isinstance(tree, CreateIndexStatement):
         return not tree.is_concurrent
+    # No barrier stops nextval(), so the other options of a sequence need its lock.
+    is_owned_by = isinstance(tree, AlterSequenceStatement) and tree.options == SequenceOptions(owner=tree.options.owner)
+    if is_owned_by or isinstance(tree, CreateSequenceStatement | CreateTriggerStatement | CommentStatement):
+        return session.settings.is_postgres_mode  # without locks, these are one commit anyway
     is_drop = isinstance(tree, DropObjects) and tree.tag == "DROP TABLE"
     return is_drop or isinstance(tree, CreateTableStatement | AlterStatement | DropIndexStatement)
 

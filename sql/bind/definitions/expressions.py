@@ -115,6 +115,7 @@ def check_immutable(stored: StoredText, table: TableDescriptor, binder: Statemen
     """Check that the expression of a generated column or of an index is immutable.  Raises InvalidObjectDefinitionError."""
     if stored.use not in _NOT_IMMUTABLE:
         return
+    count = len(binder.context.session_values)
     bound = _bound(stored, table, binder.in_zone("UTC"))
     # The values of now() and similar functions are parameters of a statement.
     if _volatilities(bound) - {Volatility.IMMUTABLE} or has_node(bound, Parameter):
@@ -122,7 +123,7 @@ def check_immutable(stored: StoredText, table: TableDescriptor, binder: Statemen
     if binder.session.settings["check_immutability"] == "on":
         if _depends_on_zone(stored, table, binder):
             raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use], hint="Name a time zone, as in (t AT TIME ZONE 'UTC')::date.")
-        if _depends_on_user(stored, table, binder) or enums_by_label(stored, table, binder):
+        if len(binder.context.session_values) > count or enums_by_label(stored, table, binder):
             raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use])
 
 

@@ -68,10 +68,11 @@ def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodi
     if any(_orders_padded(table, " ".join([text, *bodies])) for text in _texts(index)):
         return True
     text = " ".join([*_texts(index), *bodies])
-    types = [column.type for column in table.columns if re.search(rf"(?<!\w){re.escape(column.name)}(?!\w)", text)]
+    named = [column for column in table.columns if not (text + column.name).isascii() or column.name.lower() in text.lower()]
+    types = [column.type for column in named if re.search(rf"(?<!\w){re.escape(column.name)}(?!\w)", text)]
     if any((type_.element or type_).name is TypeName.CITEXT for type_ in types) and _MATCHES.search(text):
         return True
-    if any(column.type.is_text and re.search(_READING.format(re.escape(column.name)), text, re.IGNORECASE) for column in table.columns):
+    if any(column.type.is_text and re.search(_READING.format(re.escape(column.name)), text, re.IGNORECASE) for column in named):
         return True
     if _BYTE_CAST.search(text) or (_INT_CAST.search(text) and any((each.element or each).name is TypeName.INTERNAL_CHAR for each in types)):
         return True

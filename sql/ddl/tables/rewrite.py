@@ -48,9 +48,12 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     known = {column.column_id for column in old.columns}
     copied = [column for column in new.columns if (column.column_id in known or column.column_id in values) and not column.is_virtual]
     invoker = binder.for_catalog(execution.catalog)
-    query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
+    kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
+    # Even without rows, the binder must check the expressions of new values.
+    is_bound = has_rows or any((column.column_id, column.type) not in kept for column in new.columns)
+    query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root())) if is_bound else None
     invoker.check_calls()
-    found = await query.table(execution) if has_rows else None
+    found = await query.table(execution) if query is not None and has_rows else None
     needs_copy = not (execution.is_alone and execution.caller is None) and bool(
         sent_as(old, editor.catalog) or sent_as(new, editor.catalog)
     )
@@ -61,14 +64,15 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     await add_to_draft(editor, execution)
     table = execution.catalog.table_by_id(old.table_id)
     assert table is not None, "replaced above"
+    if (cut := last_cut(execution.draft, table)) is not None and needs_copy:
+        cut.copy_id = new.next_index_id
+    if query is None:
+        return
     binder = binder.for_catalog(execution.catalog).as_root()
-    kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
     assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
     target = WriteTarget(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
     load = Load(target, binder, [new.columns.index(column) for column in copied], assigned)
     invoker.check_calls()
-    if (cut := last_cut(execution.draft, table)) is not None and needs_copy:
-        cut.copy_id = new.next_index_id
     if found is None:
         return
     note_job_rows(execution, found.num_rows)

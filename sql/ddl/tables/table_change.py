@@ -41,6 +41,7 @@ from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.storage.keys import index_prefix, prefix_span
 
 SMALL_ROWS_MAX = 1_000
 """Rows of a table on which a change at once (rule 55) may work.  Their entries fit into one commit, for which the table's writers wait."""
@@ -181,11 +182,12 @@ async def has_rows(table: TableDescriptor, execution: Execution) -> bool:
 
 async def _first_rows(table: TableDescriptor, execution: Execution, count: int) -> list[bytes]:
     """Return the stored values of a table's first rows.  Raises as `has_rows` does."""
-    span = rows_of(table).span
-    counting = [] if execution.exclusion is None else [SpanScan(span, SMALL_ROWS_MAX + 1, only_keys=True)]
-    rows, *counted = await execution.txn.scan_many([SpanScan(span, count), *counting])
-    if any(len(keys) > SMALL_ROWS_MAX for keys in counted):
-        raise NotAtOnceError
+    span = prefix_span(index_prefix(table.database_id, table.table_id, table.rows_id))
+    rows = await execution.txn.scan(span, limit=count)
+    if execution.exclusion is not None:
+        [counted] = [rows] if len(rows) < count else await execution.txn.scan_many([SpanScan(span, SMALL_ROWS_MAX + 1, only_keys=True)])
+        if len(counted) > SMALL_ROWS_MAX:
+            raise NotAtOnceError
     return [value for _, value in rows]
 
 
