@@ -256,6 +256,10 @@ class Catalog:
         """Find a table by id."""
         return self._by_id["table"].get(table_id)
 
+    def tables_among(self, ids: Iterable[int]) -> Iterator[TableDescriptor]:
+        """Yield the tables and views that have some ids."""
+        return filter(None, map(self._by_id["table"].get, ids))
+
     def children(self, table: TableDescriptor) -> list[TableDescriptor]:
         """Return the tables whose foreign keys refer to a table.  `referenced_by` also lists those whose ADD FOREIGN KEY has failed."""
         listed = [child for child in map(self.table_by_id, table.referenced_by) if child is not None]

@@ -49,6 +49,8 @@ LEASE_MS = 12_000
 """Duration of the lease in timestamps.  With RENEW_S to spare, it covers a commit under a new lease of the catalogue."""
 POLL_S = 0.5
 """Time between two reads of the queues in which claims wait, because wake-ups may be lost."""
+SPARE_S = 0.5
+"""Time after which the next poll releases a claim that was made ahead of its LOCK TABLE."""
 CLAIMS_MAX = 20_000
 """Locks that the sessions of a node may hold or wait for."""
 ROUND_TARGETS_MAX = 64
@@ -144,6 +146,15 @@ class LockKeeper:
         elif self._forget(claim):
             self._mark(claim.lock.target)
 
+    def keep_briefly(self, claim: OwnClaim) -> None:
+        """Release a claim after SPARE_S, unless `keep` follows."""
+        claim.spare_until = self._clock() + SPARE_S
+
+    def keep(self, claim: OwnClaim) -> bool:
+        """Undo `keep_briefly`.  Return whether the claim is granted, and has been neither released nor lost."""
+        claim.spare_until = math.inf
+        return claim.is_granted and claim in self._claims.get(claim.lock.target, ())
+
     def _forget(self, claim: OwnClaim) -> bool:
         claims = self._claims.get(claim.lock.target, [])
         if claim not in claims:
@@ -233,6 +244,10 @@ class LockKeeper:
                 await trio.sleep(POLL_S)
                 self.check()
                 self.look_at(self._claims)
+                now = self._clock()
+                for claim in [claim for claim in self.own_claims() if claim.spare_until <= now]:
+                    self.release(claim)
+                    self.store_soon()
 
     async def _keep_lease(self) -> None:
         while True:

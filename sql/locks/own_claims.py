@@ -1,5 +1,6 @@
 """The claims of this node's sessions as it keeps them in memory, and how a stored queue is made to agree with them."""
 
+import math
 from collections.abc import Sequence
 from typing import Protocol
 
@@ -31,6 +32,8 @@ class OwnClaim(msgspec.Struct, eq=False):
     is_granted: bool = False
     is_lost: bool = False
     """Whether it has ended with the lease."""
+    spare_until: float = math.inf
+    """By the keeper's clock: when it is released, if its session has only claimed it ahead of a LOCK TABLE."""
     blockers: tuple[int, ...] = ()
     """Process ids of the sessions for which it waits, as last read: those that hold the lock, or else those before it in the queue."""
     only_queues: bool = False

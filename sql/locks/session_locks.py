@@ -63,6 +63,8 @@ class SessionLocks:
         self.awaited: Sequence[Lock] = ()
         """Locks whose holders it waits for outside their queues (`writers`)."""
         self.claims: dict[Lock, OwnClaim] = {}
+        self.spare: dict[Lock, OwnClaim] = {}
+        """Claims ahead of their LOCK TABLE, on which nothing relies yet.  The keeper may have refused or released them."""
         self.is_unsettled = False
         """Whether the running statement must `settle`."""
         self.is_newer_than_reads = False
@@ -101,6 +103,19 @@ class SessionLocks:
             self._keeper = keeper
             self._doubt(lock)
         return claim
+
+    def hold_spare(self, lock: Lock) -> bool:
+        """Keep a spare claim until the transaction ends.  Return False if no granted one is left for the lock."""
+        if lock in self.claims or (claim := self.spare.pop(lock, None)) is None or self._keeper is None or not self._keeper.keep(claim):
+            return False
+        self.claims[lock], self.of_transaction[lock] = claim, None
+        return True
+
+    def release_spare(self) -> None:
+        """Release the spare claims, in the background."""
+        while self.spare and self._keeper is not None:
+            self._keeper.release(self.spare.popitem()[1])
+            self._keeper.store_soon()
 
     def missing(self, watches: Mapping[int, TableWatch]) -> list[Lock]:
         """Return the transaction's implicit locks that watches ask for, and that it has not been granted.
@@ -205,6 +220,7 @@ class SessionLocks:
         if not count and not self.claims:
             self.of_transaction.clear()
             return
+        self.release_spare()
         while len(self.of_transaction) > count:
             lock, _ = self.of_transaction.popitem()
             if lock in self.claims:
@@ -214,7 +230,8 @@ class SessionLocks:
         self._doubtful[lock], self.is_unsettled = None, True
 
     def release_unneeded(self, *, besides: Collection[Lock] = ()) -> None:
-        """Release the claims that the session no longer needs, in the background."""
+        """Release the claims that the session no longer needs, in the background.  Spare ones must not cause a deadlock."""
+        self.release_spare()
         self._release([lock for lock in self._doubtful if lock not in besides])
 
     def _release(self, doubtful: Sequence[Lock]) -> None:
@@ -242,7 +259,7 @@ class SessionLocks:
             self._release(list(islice(self._doubtful, RELEASES_MAX)))
             with trio.CancelScope(shield=True):
                 await turn(is_urgent=True)
-        self.release_unneeded()
+        self._release(list(self._doubtful))
         self.is_unsettled = False
         if self._keeper is not None:
             with trio.move_on_after(RELEASE_S, shield=True), suppress(PortError, SqlError):

@@ -320,6 +320,10 @@ class CatalogView:
         own = users_own(self.catalog, self.database_id, listed)
         return (each for each in own if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
 
+    def virtual_tables(self) -> Sequence[Relation]:
+        """List the virtual tables."""
+        return list(self._virtual.values())
+
     def tables(self) -> Iterator[TableDescriptor]:
         """Do the same, without sequences."""
         return (found for found in self.relations() if isinstance(found, TableDescriptor))

@@ -1,6 +1,6 @@
 """Caches the rows of `pg_catalog` and `information_schema` between statements, and renews them where the catalogue has changed.
 
-    pg_attribute = part of table a + part of table b + … + the rest, which belongs to no relation
+    pg_attribute = part of table a + part of table b + … + one part of all virtual tables + the rest, which belongs to no relation
 
 The first statement that needs a part makes it.  The producer sees the catalogue through a `CatalogView` that lists only the part's
 relation, and that notes what else the producer uses:
@@ -12,7 +12,7 @@ relation, and that notes what else the producer uses:
 So a producer declares nothing, and its rows cannot be out of date.
 
 Invariants:
-- A lookup by a column that names a relation (`Layout.holders`) makes and checks no part of another relation.
+- A lookup by a column that names a relation (`Layout.holders`) makes and checks no part of another stored relation.
 - The cache holds no version of the catalogue in memory.
 """
 
@@ -27,6 +27,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Relation, relation_oid
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
@@ -40,6 +41,8 @@ VALUE_BYTES = 16
 PARTS_OF_STEP = 32
 ROWS_OF_STEP = 16
 """Cached parts that a step checks, and rows that it makes."""
+_VIRTUAL = -1
+"""Stands for the oid in the key of the virtual tables' part."""
 Steps: TypeAlias = Generator[None, None, T]
 """Work that yields wherever its caller should let other tasks run."""
 Producer: TypeAlias = Callable[[CatalogView], Iterable[Row]]
@@ -126,44 +129,48 @@ class CachedTable:
         """Those that the statement has used, by the oid of their relation; 0 for the rest."""
         self._is_volatile = False
         """Whether one of them is volatile."""
-        self._whole: IndexedRows | None = None if self._is_one_part else self._cached(None, self._context(), None)
+        self._context = _context_of(execution.session, self._catalog)
+        self.whole: IndexedRows | None = None if self._is_one_part else self._cached(None, self._context, None)
+        """All rows, once they are known."""
 
     def all(self) -> Steps[IndexedRows]:
         """Return all rows."""
         if self._is_one_part:
-            return (yield from self._part(None))
-        if self._whole is None:
+            self.whole = yield from self._part(None)
+        if self.whole is None:
             rows: list[Row] = []
-            for number, relation in enumerate([*self._view.relations(), None], start=1):
+            for number, relation in enumerate({_oid_of(each): each for each in [*self._view.relations(), None]}.values(), start=1):
                 rows += (yield from self._part(relation)).rows
                 if number % PARTS_OF_STEP == 0:
                     yield
-            self._whole = whole = _Part(rows, self._catalog, None, None)
+            self.whole = whole = _Part(rows, self._catalog, None, None)
             if not self._is_volatile:
-                self._keep(None, self._context(), whole)
-        return self._whole
+                self._keep(None, self._context, whole)
+        return self.whole
 
     def find(self, position: int, value: Datum) -> Steps[Sequence[Row]]:
         """Return the rows that have a value in a column."""
-        is_holder = self._whole is None and names_holder(self._layout, self._table.columns[position], value)
+        is_holder = self.whole is None and names_holder(self._layout, self._table.columns[position], value)
         relations = self._view.holders(value) if is_holder else None
         if relations is None:
             return (yield from self.all()).find(position, value)
         rows: list[Row] = []
-        for relation in relations:
-            rows += [row for row in (yield from self._part(relation)).rows if row[position] == value]
+        for oid, relation in {_oid_of(each): each for each in relations}.items():
+            part = yield from self._part(relation)
+            rows += part.find(position, value) if oid == _VIRTUAL else [row for row in part.rows if row[position] == value]
         return [*rows, *(yield from self._part(None)).find(position, value)]
 
     def _part(self, relation: Relation | None) -> Steps[IndexedRows]:
-        oid = 0 if relation is None else relation_oid(relation)
-        part = self._parts.get(oid) or self._cached(oid, None, relation) or self._cached(oid, self._context(), relation)
+        oid = _oid_of(relation)
+        relation = None if oid == _VIRTUAL else relation
+        part = self._parts.get(oid) or self._cached(oid, None, relation) or self._cached(oid, self._context, relation)
         self._parts[oid] = part = part or (yield from self._made(oid, relation))
         return part
 
     def _made(self, oid: int, relation: Relation | None) -> Steps[IndexedRows]:
         lookups: _Lookups = {}
         only = None if self._is_one_part else () if relation is None else (relation,)
-        view = CatalogView(self._execution, _Recorder(self._catalog, lookups), only)
+        view = CatalogView(self._execution, _Recorder(self._catalog, lookups), self._view.virtual_tables() if oid == _VIRTUAL else only)
         rows, made = list[Row](), iter(self._produce(view))
         while len(more := list(islice(made, ROWS_OF_STEP))) == ROWS_OF_STEP:
             rows += more
@@ -173,12 +180,9 @@ class CachedTable:
         if view.volatile_uses:
             self._is_volatile = True
         else:
-            self._keep(oid, self._context() if view.uses_session else None, part)
+            self._keep(oid, self._context if view.uses_session else None, part)
         yield
         return part
-
-    def _context(self) -> object:
-        return _context_of(self._execution.session, self._catalog)
 
     def _cached(self, oid: int | None, context: object, relation: Relation | None) -> _Part | None:
         """Return a part that serves the statement.  oid: None for all parts together; context: None for one that any session can use."""
@@ -190,6 +194,11 @@ class CachedTable:
         with self._cache.changing:
             self._cache.note_database(self._view.database_id, self._catalog)
             self._cache.keep((self._table.table_id, self._view.database_id, oid, (self._versions, context)), part, size)
+
+
+def _oid_of(relation: Relation | None) -> int:
+    """Return the oid in the key of a relation's part."""
+    return 0 if relation is None else _VIRTUAL if isinstance(relation, TableDescriptor) and is_virtual(relation) else relation_oid(relation)
 
 
 def _context_of(session: Session, catalog: Catalog) -> object:

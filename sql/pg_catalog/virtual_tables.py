@@ -9,6 +9,7 @@ Invariants:
 
 from collections.abc import Collection, Sequence
 from functools import cached_property, partial
+from itertools import starmap
 from typing import TypeVar
 
 from dsdb.scheduler import turn
@@ -57,11 +58,20 @@ class VirtualTable:
         for pair in pairs:
             found = self._found.get(pair)
             if found is None:
-                found = await _run_steps(self._cached.find(*pair)) if self._cached else (fetched or await self._indexed()).find(*pair)
+                if self._cached is None:
+                    found = (fetched or await self._indexed()).find(*pair)
+                else:
+                    found = self._cached.whole.find(*pair) if self._cached.whole else await _run_steps(self._cached.find(*pair))
                 self._found[pair] = found
                 self.rows_seen += len(found) or 1
             rows += found
         return self._completed(rows if len(positions) < 2 else list({id(row): row for row in rows}.values()), wanted)
+
+    def lacks(self, pairs: Sequence[Pair]) -> bool:
+        """Tell whether it is known already that no row has one of some values."""
+        if self._cached is None or (whole := self._cached.whole) is None:
+            return False
+        return not any(starmap(whole.find, pairs))
 
     async def _indexed(self) -> IndexedRows:
         if self._all is None:

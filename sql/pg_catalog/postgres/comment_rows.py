@@ -45,8 +45,9 @@ def description_rows(view: CatalogView) -> Rows:
         yield from row(oid, PG_CLASS, 0, table.comment)
         if not isinstance(table, TableDescriptor):
             continue
-        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            yield from row(oid, PG_CLASS, number, column.comment)
+        for number, column in enumerate([column for column in table.columns if not column.hidden], start=1):
+            if column.comment is not None:
+                yield from row(oid, PG_CLASS, number, column.comment)
         for part, each in row_constraint_oids(table):
             yield from row(part, PG_CONSTRAINT, 0, each.comment)
     for not_null in listed_not_nulls(view):

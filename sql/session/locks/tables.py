@@ -1,9 +1,9 @@
 """LOCK TABLE, other explicit locks, and the implicit locks by which statements wait for them (`dsdb.sql.locks.watches`)."""
 
 import math
-from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import chain, islice
 
 import trio
 
@@ -23,9 +23,11 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     LockNotAvailableError,
     NoActiveTransactionError,
+    OutOfMemoryError,
     UnknownOutcomeError,
     WrongObjectTypeError,
 )
+from dsdb.sql.locks.keeper import ROUND_TARGETS_MAX
 from dsdb.sql.locks.lock_rows import Lock, Target, TargetKind, table_lock
 from dsdb.sql.locks.watches import WATCHES_MAX
 from dsdb.sql.parse.cursor import TableName
@@ -39,11 +41,16 @@ from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.errors import KeyFormatError
 from dsdb.storage.keys import decode_index_prefix
+from dsdb.timeline import Purpose, spending
 
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
 AHEAD_FACTOR = 16
 """Further watches to publish with a new one: for each like it that exists.  Each publication costs a schema change."""
+NEAR_IDS = 4_096
+"""Ids on either side of a table among which the next ones are looked for."""
+DUMP_LOCKS_MIN = 4
+"""ACCESS SHARE locks after which a transaction claims ahead: so many further ones for each that it has, as far as one round takes them."""
 WRITERS_WAIT_S = 2.0
 """Longest wait of `keep_writers_out` for open transactions, because new writers queue behind it."""
 _CHANGING = Right.UPDATE | Right.DELETE | Right.TRUNCATE
@@ -77,11 +84,11 @@ class LockPlan:
         execution.release_catalog()
         # Under READ COMMITTED each statement is a first one.  A later one keeps its snapshot, in which it can still read a dropped table.
         may_be_gone = not is_first and self._statement.mode is LockMode.ACCESS_SHARE
-        for table in tables.values():
-            if not is_private(table, execution):
-                await self._lock(table, execution)
-                if not may_be_gone:
-                    await _check_still_there(table, execution, may_repeat=is_first)
+        shared = [table for table in tables.values() if not is_private(table, execution)]
+        for at, table in enumerate(shared, start=1):
+            await self._lock(table, shared[at : at + ROUND_TARGETS_MAX - 1], execution)
+            if not may_be_gone:
+                await _check_still_there(table, execution, may_repeat=is_first)
         return Result("LOCK TABLE")
 
     def _tables_of(self, name: TableName, execution: Execution) -> Iterator[TableDescriptor]:
@@ -111,12 +118,55 @@ class LockPlan:
             below = [execution.catalog.table_by_id(reference.table_id) for reference in table.references if table.is_view]
             rest += [(each, reader) for each in below if each is not None and not each.is_materialized]
 
-    async def _lock(self, table: TableDescriptor, execution: Execution) -> None:
+    async def _lock(self, table: TableDescriptor, following: Sequence[TableDescriptor], execution: Execution) -> None:
         lock, may_wait = table_lock(table, self._statement.mode), self._statement.may_wait
-        if lock not in execution.session.locks.of_transaction:
-            is_dump = lock.mode is LockMode.ACCESS_SHARE
-            if not await take_explicit([lock], execution, patience_s=math.inf if may_wait else 0, watches_ahead=is_dump):
-                raise LockNotAvailableError(f'could not obtain lock on relation "{table.name}"')
+        locks, is_dump = execution.session.locks, lock.mode is LockMode.ACCESS_SHARE
+        if lock in locks.of_transaction or locks.hold_spare(lock):
+            return
+        if is_dump and len(locks.claims) >= DUMP_LOCKS_MIN and (ahead := following or _next_of_dump(table, execution)):
+            await _claim_ahead([table_lock(each, lock.mode) for each in (table, *ahead)], execution)
+            if locks.hold_spare(lock):
+                return
+        if not await take_explicit([lock], execution, patience_s=math.inf if may_wait else 0, watches_ahead=is_dump):
+            raise LockNotAvailableError(f'could not obtain lock on relation "{table.name}"')
+
+
+def _next_of_dump(table: TableDescriptor, execution: Execution) -> list[TableDescriptor]:
+    """Return the next tables by id, if a read-only transaction has locked its last ones in that order, as pg_dump does."""
+    transaction, claims = execution.session.transaction, execution.session.locks.claims
+    ids = [table.table_id, *[lock.target.number for lock in islice(reversed(claims), DUMP_LOCKS_MIN)]]
+    if transaction is None or not transaction.read_only or ids != sorted(ids, reverse=True):
+        return []
+    later = _stored_tables(range(table.table_id + 1, table.table_id + NEAR_IDS), table.database_id, execution.catalog)
+    ahead = islice(later, min(DUMP_LOCKS_MIN * len(claims), ROUND_TARGETS_MAX - 1))
+    return [each for each in ahead if execution.access.rights(each) & Right.SELECT and not is_private(each, execution)]
+
+
+def _stored_tables(ids: Iterable[int], database_id: int, catalog: Catalog) -> Iterator[TableDescriptor]:
+    return (each for each in catalog.tables_among(ids) if each.database_id == database_id and each.query is None)
+
+
+async def _claim_ahead(wanted: Sequence[Lock], execution: Execution) -> None:
+    """Replace the session's spare claims by those of some locks that are free, in one commit.  Raises as `ask_for` does."""
+    locks, keeper, is_watched = execution.session.locks, execution.services.locks, False
+    locks.check()
+    locks.release_spare()
+    watches = await _watches(wanted, execution, watches_ahead=True)
+    try:
+        with suppress(OutOfMemoryError), spending(Purpose.COMMIT):
+            for lock in [lock for lock in wanted if lock not in locks.claims]:
+                locks.spare[lock] = keeper.claim(lock, locks, may_wait=False)
+            await keeper.store()
+            is_watched = await _are_unchanged(watches, execution.services)
+    finally:
+        if not is_watched:
+            locks.release_spare()
+    for claim in locks.spare.values():
+        keeper.keep_briefly(claim)
+
+
+async def _are_unchanged(watches: Sequence[TableWatch], services: Services) -> bool:
+    return not watches or set(watches) <= set(await read_watches(services.begin(), [watch.table_id for watch in watches]))
 
 
 async def take_explicit(
@@ -136,7 +186,7 @@ async def take_explicit(
     for _ in range(ATTEMPTS_MAX):
         watches = await _watches(locks, execution, watches_ahead=watches_ahead)
         claims = await ask_for(locks, session, services, may_wait=may_wait)
-        is_watched = not watches or set(watches) <= set(await read_watches(services.begin(), [watch.table_id for watch in watches]))
+        is_watched = await _are_unchanged(watches, services)
         if is_watched and may_wait and not all(claim.is_granted for claim in claims):
             with trio.move_on_after(patience_s):
                 await wait_granted(claims, session, services, timer)
@@ -187,9 +237,9 @@ async def _likely_next(target: Target, modes: int, execution: Execution) -> list
     for table in filter(None, map(catalog.table_by_id, sorted(busy))):
         left_out.update(table.referenced_by, [key.parent_id for key in table.foreign_keys])
         left_out.update([each.table_id for each in (*catalog.family(table.table_id), *catalog.ancestors(table.table_id))])
-    relations = catalog.unordered_relations(target.database_id)
-    ids = sorted({each.table_id for each in relations if isinstance(each, TableDescriptor) and each.query is None} - left_out)
-    return [*ids[bisect_right(ids, target.number) :], *reversed(ids[: bisect_left(ids, target.number)])][:count]
+    near = chain(range(target.number + 1, target.number + NEAR_IDS), range(target.number - 1, target.number - NEAR_IDS, -1))
+    ids = (each.table_id for each in _stored_tables(near, target.database_id, catalog) if each.table_id not in left_out)
+    return list(islice(ids, count))
 
 
 async def _watches(locks: Sequence[Lock], execution: Execution, *, watches_ahead: bool) -> list[TableWatch]:
