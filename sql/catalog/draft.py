@@ -43,6 +43,7 @@ from dsdb.sql.types.enum_labels import EnumLabels
 with deferrable_imports():
     from dsdb.sql.catalog.stored.dictionary_values import has_same_lexemes, value_of_dictionary
 
+_Keys = Iterable[tuple[str, int]]
 _AGAIN = "Run the transaction again."
 
 
@@ -167,8 +168,8 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             check_indexed_routines(self.catalog, applied, indexed)
         except DependentObjectsError as error:
             raise SerializationError("could not serialize access: a function of an index was changed meanwhile", hint=_AGAIN) from error
-        yield from _check_domains(self.changes, applied)
-        yield from _check_configurations(self.changes, self.catalog, catalog, applied)
+        yield from _check_domains(self.changes, applied, others)
+        yield from _check_configurations(self.changes, self.catalog, catalog, applied, others)
         yield msgspec.structs.replace(self, catalog=applied, base_version=catalog.version)
 
     def check_unchanged(self, keys: Iterable[tuple[str, int]], catalog: Catalog) -> None:
@@ -315,7 +316,7 @@ def _check_reference(reference: ViewReference, reader: TableDescriptor | Member,
         raise SerializationError(f"could not serialize access: {what} were changed at the same time", hint=_AGAIN)
 
 
-def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: Iterable[tuple[str, int]] | None) -> Iterator[None]:
+def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: _Keys | None) -> Iterator[None]:
     """Check that tables and members still find what they need: others may have used an object that this draft drops, or the reverse.
 
     seen: the catalogue of the draft.  A constant may have been written as a number that no object has.  others: what has
@@ -337,12 +338,18 @@ def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: Iter
                 raise SerializationError(message, hint=_AGAIN)
 
 
-def _check_configurations(changes: Changes, own: Catalog, others: Catalog, applied: Catalog) -> Iterator[None]:
+def _unchecked_tables(database_id: int, applied: Catalog, others: _Keys | None) -> list[TableDescriptor]:
+    """Return the tables and views that a draft's statements may not have seen.  others: as of `_check_needs`."""
+    found = applied.relations(database_id) if others is None else applied.tables_among([number for _, number in others])
+    return [each for each in found if isinstance(each, TableDescriptor) and each.database_id == database_id]
+
+
+def _check_configurations(changes: Changes, own: Catalog, others: Catalog, applied: Catalog, keys: _Keys | None) -> Iterator[None]:
     """Check that the text search configurations in each table have the mappings with which its lexemes were computed."""
     tables = {new.table_id: (new, own) for _, new in changes.values() if isinstance(new, TableDescriptor)}
     changed = sorted({new.database_id for _, new in changes.values() if isinstance(new, ConfigurationDescriptor | DictionaryDescriptor)})
     for number in changed:
-        tables = {table.table_id: (table, others) for table in applied.tables(number)} | tables
+        tables = {table.table_id: (table, others) for table in _unchecked_tables(number, applied, keys)} | tables
     for table, seen in [each for each in tables.values() if each[0].query is None]:
         yield
         for number in [number for stored in texts_of(table) if "::reg" in stored.text for number in sorted(ids_in(stored.text))]:
@@ -351,7 +358,8 @@ def _check_configurations(changes: Changes, own: Catalog, others: Catalog, appli
                 raise changed_by_others(new if seen is own else table, others)
     # A mapping has copies of its dictionaries' options.
     for number in changed:
-        for each in [each for each in applied.members(number) if isinstance(each, ConfigurationDescriptor)]:
+        members = applied.members_of_kind(number, ConfigurationDescriptor.KIND)
+        for each in [each for each in members if isinstance(each, ConfigurationDescriptor)]:
             values = {value for _, listed in each.mapping for value in listed}
             if any(
                 isinstance(used, DictionaryDescriptor) and value_of_dictionary(used) not in values
@@ -360,11 +368,11 @@ def _check_configurations(changes: Changes, own: Catalog, others: Catalog, appli
                 raise changed_by_others(each, applied)
 
 
-def _check_domains(changes: Changes, applied: Catalog) -> Iterator[None]:
+def _check_domains(changes: Changes, applied: Catalog, others: _Keys | None) -> Iterator[None]:
     """Check that columns have the present versions of their domains: others may have added one that this draft has not validated."""
     tables = [new for _, new in changes.values() if isinstance(new, TableDescriptor)]
     for database_id in sorted({old.database_id for old, _ in changes.values() if isinstance(old, DomainDescriptor)}):
-        tables += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
+        tables += _unchecked_tables(database_id, applied, others)
     for table in tables:
         yield
         for type_ in [each for column in table.columns for each in types_within(column.type)]:

@@ -35,7 +35,8 @@ def edited_with_cuts(draft: CatalogDraft, editor: CatalogEditor, written: Set[in
         if isinstance(changed := old or new, PublicationDescriptor | SchemaDescriptor) and _has_publications(
             changed.database_id, before, after
         ):
-            found |= {each.table_id: each for each in before.tables(changed.database_id)}
+            ids = [*written, *[cut.table_id for cut in draft.cuts], *[number for kind, number in draft.changes if kind == "table"]]
+            found |= {each.table_id: each for each in before.in_order(before.tables_among(ids)) if not each.is_view}
     tables = [each for each in found.values() if each.partition_key is None and _needs_cut(each, draft, after, written)]
     if not tables:
         return msgspec.structs.replace(edited, uncut=draft.uncut.union(changes))

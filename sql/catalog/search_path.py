@@ -265,7 +265,8 @@ class Names:
 
     def configurations(self) -> list[ConfigurationDescriptor]:
         """List the text search configurations that users have created."""
-        return [each for each in self.catalog.members(self.database_id) if isinstance(each, ConfigurationDescriptor)]
+        found = self.catalog.members_of_kind(self.database_id, ConfigurationDescriptor.KIND)
+        return [each for each in found if isinstance(each, ConfigurationDescriptor)]
 
     def configuration(self, parts: Sequence[str]) -> ConfigurationDescriptor | None:
         """Find one of them; None if there is none, or a built-in one hides it."""
@@ -280,7 +281,7 @@ class Names:
 
     def extension_schema(self, name: str | None) -> str | None:
         """Return the schema that CREATE EXTENSION has given an extension; None if its members are in pg_catalog."""
-        for member in self.catalog.members(self.database_id) if name is not None else ():
+        for member in self.catalog.members_of_kind(self.database_id, ExtensionDescriptor.KIND) if name is not None else ():
             if isinstance(member, ExtensionDescriptor) and member.name == name and not member.is_in_catalog:
                 return self.schema_of(member)
         return None

@@ -31,7 +31,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.ddl.core.objects import Address, CatalogObject, Dependency, GraphOf, MemberObject, Place, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
-from dsdb.sql.ddl.tables.objects import Default, TablePart, ViewQuery
+from dsdb.sql.ddl.tables.objects import Column, Default, Index, TablePart, ViewQuery
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InsufficientPrivilegeError
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import ExtensionStatement
@@ -70,7 +70,7 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
     else:
         desc.with_texts(note_text)
     if not isinstance(user, Default | ViewQuery):
-        with_each_type(desc, note_type)
+        with_each_type(desc.type if isinstance(user, Column) else desc.expressions if isinstance(user, Index) else desc, note_type)
     if isinstance(desc, IndexDescriptor):
         found.update([desc.method], map(EXTENSION_OF_CLASS.get, desc.operator_classes))
     if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gin":
@@ -131,9 +131,6 @@ class InstalledExtension(MemberObject[ExtensionDescriptor]):
     def needs(self) -> Iterator[Dependency]:
         """Yield its schema."""
         return iter(()) if self.desc.is_in_catalog else super().needs()
-
-    def unlisted_tables(self) -> None:
-        """Return None, because any object may use it."""
 
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the objects that use it."""

@@ -4,7 +4,7 @@ Invariants:
 - The graph is derived from one version of the catalogue when a statement needs it.  It is never stored, so it cannot be out of date.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import TypeAlias
 
@@ -20,7 +20,7 @@ from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.ddl.collations import UserCollation
 from dsdb.sql.ddl.core.objects import AUTOMATIC, NORMAL, CatalogObject, Place, check_schema_right
 from dsdb.sql.ddl.databases import Database
-from dsdb.sql.ddl.extensions import InstalledExtension
+from dsdb.sql.ddl.extensions import InstalledExtension, extensions_used_by
 from dsdb.sql.ddl.publications import Publication, PublicationSchema, PublicationTable
 from dsdb.sql.ddl.routines.functions import Routine
 from dsdb.sql.ddl.routines.languages import RoutineLanguage
@@ -85,6 +85,7 @@ NON_RELATION_KINDS = tuple([kind for kind in KINDS if kind not in (Table, Sequen
 _Kinds: TypeAlias = Collection[type[CatalogObject]]
 _BY_DEPENDENCY = ObjectIndex()
 """By the ids that routines, relations and their parts need, except their own schemas.  So a DROP looks only at what it can reach."""
+_BY_ROLE, _BY_EXTENSION = ObjectIndex(), ObjectIndex()
 
 
 def with_parts(place: Place, desc: TableDescriptor | SequenceDescriptor, kinds: _Kinds = _PART_KINDS) -> list[CatalogObject]:
@@ -113,7 +114,7 @@ class ObjectGraph:
         for kind in kinds:
             if (found := kind.find(name, place)) is not None:
                 return found
-        for extension in InstalledExtension.installed(place, self.objects) if InstalledExtension in kinds else ():
+        for extension in InstalledExtension.installed(place, self._using(str(name))) if InstalledExtension in kinds else ():
             if extension.name == str(name):
                 return extension
         error = (kinds[0] if kinds else UserType).missing(name, place)
@@ -147,11 +148,35 @@ class ObjectGraph:
         """The objects that have ids."""
         return {each.object_id: each for each in self.objects if each.object_id}
 
+    def naming_roles(self, role_ids: Collection[int]) -> list[CatalogObject]:
+        """List at least the objects that some roles own, have rights on or are named in, in the order of `objects`."""
+        return self._found_by(
+            _BY_ROLE, lambda each: (each.owner_id, *[grant.role_id for grant in each.grants], *each.named_roles()), role_ids
+        )
+
+    def _using(self, extension: str) -> list[CatalogObject]:
+        return self._found_by(_BY_EXTENSION, extensions_used_by, [extension])
+
+    def _found_by(
+        self, index: ObjectIndex, keys_of: Callable[[CatalogObject], Iterable[Hashable]], keys: Iterable[Hashable]
+    ) -> list[CatalogObject]:
+        """List the objects of the relations and routines in which one has one of some keys, and all objects of other kinds."""
+        catalog, number = self.place.catalog, self.place.database.database_id
+        finder = index.finder(catalog, number, lambda desc: [key for each in self._indexed_objects(desc) for key in keys_of(each)])
+        found = [
+            each for desc in users_own(catalog, number, catalog.in_order(finder.objects(*keys))) for each in self._indexed_objects(desc)
+        ]
+        return sorted([*self._unindexed, *found], key=lambda each: KINDS.index(type(each)))
+
+    @cached_property
+    def _unindexed(self) -> list[CatalogObject]:
+        return [each for kind in NON_RELATION_KINDS if kind is not Routine for each in kind.every(self.place)]
+
     @cached_property
     def _users(self) -> dict[int, list[tuple[CatalogObject, str]]]:
         """The dependents of each id, except for routines, relations and their parts."""
         users: dict[int, list[tuple[CatalogObject, str]]] = {}
-        for each in [each for kind in NON_RELATION_KINDS if kind is not Routine for each in kind.every(self.place)]:
+        for each in self._unindexed:
             for need in each.needs():
                 users.setdefault(need.object_id, []).append((each, need.deptype))
             # So no member of an extension is dropped without it.
@@ -182,8 +207,10 @@ class ObjectGraph:
             *[(part, need.deptype) for part in parts for need in part.needs() if need.object_id == number],
         ]
 
-    def _objects_of(self, tables: Sequence[TableDescriptor] | None) -> list[CatalogObject]:
-        return self.objects if tables is None else [part for table in tables for part in with_parts(self.place, table)]
+    def _unlisted_candidates(self, needed: CatalogObject) -> list[CatalogObject]:
+        if isinstance(needed, InstalledExtension):
+            return self._using(needed.name)
+        return [part for table in needed.unlisted_tables() for part in with_parts(self.place, table)]
 
     def dependents(self, needed: CatalogObject, kinds: _Kinds | None = None) -> list[tuple[CatalogObject, str]]:
         """Return the objects that directly depend on one, oldest first, each with the type of its dependency.
@@ -205,6 +232,6 @@ class ObjectGraph:
             catalog, number = self.place.catalog, needed.object_id
             candidates = [*self._finder.objects(number), *catalog.contents(number)]
             yield from self._users_of(number, users_own(catalog, self.place.database.database_id, candidates), kinds)
-            yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._objects_of(needed.unlisted_tables())))
+            yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._unlisted_candidates(needed)))
             if isinstance(needed, InstalledExtension):
                 yield from ((self.by_id[member_id], AUTOMATIC) for member_id in needed.desc.member_ids)

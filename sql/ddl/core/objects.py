@@ -195,7 +195,7 @@ class CatalogObject:
         """Yield the columns that it uses, of tables that it `needs`.  This may parse texts, so it is asked only if columns matter."""
         yield from ()
 
-    def unlisted_tables(self) -> Sequence[TableDescriptor] | None:
+    def unlisted_tables(self) -> Sequence[TableDescriptor]:
         """Return the tables whose parts may be `unlisted_dependents`; None if any object may be one."""
         return ()
 

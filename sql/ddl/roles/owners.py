@@ -34,7 +34,7 @@ def named_by(catalog: Catalog, role_id: int, session: Session) -> list[str]:
     found = [f"{relationship} {each.description}" for each in spaces if (relationship := _relationship(each, role_id))]
     for database in catalog.databases():
         place = Place(catalog, database, Names(catalog, database.database_id, database.name, (PUBLIC_SCHEMA,)), session)
-        for each in (Database(place, database), *ObjectGraph(place).objects):
+        for each in (Database(place, database), *ObjectGraph(place).naming_roles([role_id])):
             if (relationship := _relationship(each, role_id)) is not None:
                 found.append(f"{relationship} {each.description}" + ("" if isinstance(each, Database) else f" in database {database.name}"))
     return found
@@ -59,7 +59,8 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             raise InsufficientPrivilegeError("permission denied to reassign or drop objects of other roles")
         place = place_of(catalog, session)
         graph = ObjectGraph(place)
-        owned = [each for each in (*Database.every(place), *graph.objects) if each.owner_id in ids and each.has_own_owner]
+        objects = graph.naming_roles(ids)
+        owned = [each for each in (*Database.every(place), *objects) if each.owner_id in ids and each.has_own_owner]
         if statement.new_owner is not None:
             owner_id = new_owner_id(statement.new_owner, editor, session)
             await reassign_subscriptions(ids, owner_id, execution)
@@ -68,10 +69,11 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             return ()
         if any(isinstance(each, Database) for each in owned):
             raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
-        granted: list[CatalogObject] = [Database(place, place.database), *Tablespace.every(place), *graph.objects]
+        granted: list[CatalogObject] = [Database(place, place.database), *Tablespace.every(place), *objects]
         for each in granted:
             _revoke_all(each, ids, editor)
         notices = await remove_objects(owned, graph, editor, cascade=statement.cascade)
+        editor.excused.update(editor.changes)
         check_is_online(editor, execution)
         return notices
 
@@ -84,7 +86,6 @@ def _revoke_all(each: CatalogObject, role_ids: set[int], editor: CatalogEditor) 
     if left != each.grants:
         each.change(editor, grants=left)
     each.remove_roles(editor, role_ids)
-    editor.excused.add(each.stored_in)
 
 
 async def present_subscriptions(execution: Execution) -> list[Subscription]:
