@@ -1,6 +1,7 @@
 """Descriptors: the frozen description of databases, schemas, tables, indexes, constraints and sequences, as stored in the catalogue.
 
 Invariants:
+- The default of a field never changes: stored descriptors leave it out.
 - Ids of databases, tables, columns and indexes are never reused; a new primary index (TRUNCATE) takes a new index id.
 - A table's descriptor determines how its rows and index entries are stored: key prefixes, key codecs, row layouts.
 - Stored descriptors grow only by optional fields at the end.
@@ -60,7 +61,7 @@ class NotNullDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the table has declared it, if a parent has it too; None: as for its column."""
 
 
-class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
+class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A column of a table.  default: stored text of its DEFAULT expression (`stored.texts`), or None."""
 
     column_id: int
@@ -150,7 +151,7 @@ class IndexState(enum.IntEnum):
     PUBLIC = 4
 
 
-class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
+class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An index; the primary one holds the rows themselves.
 
     columns: of the key, with the column ids of `expressions`; stored: ids of the columns in INCLUDE; predicate: SQL text of WHERE, over the
@@ -331,7 +332,7 @@ class RowTtl(msgspec.Struct, frozen=True, kw_only=True):
     """Most rows, expired or not, that one transaction examines."""
 
 
-class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
+class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A table, or a view.
 
     version grows by one with each change; layout_id names the columns and their order in rows that are written now.

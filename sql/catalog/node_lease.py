@@ -114,6 +114,21 @@ def lease_key(node_id: int) -> bytes:
     return system_key("catalog_lease", node_id)
 
 
+class _Promptly(msgspec.Struct):
+    """Holds a lock, which it takes without a turn of the event loop if it is free.  Barred statements may be waiting."""
+
+    lock: trio.Lock
+
+    async def __aenter__(self) -> None:
+        if self.lock.locked():
+            await self.lock.acquire()
+        else:
+            self.lock.acquire_nowait()
+
+    async def __aexit__(self, *_: object) -> None:
+        self.lock.release()
+
+
 class NodeLease:
     """This node's lease on the catalogue.
 
@@ -422,7 +437,7 @@ class NodeLease:
         await self._learn(notice)
         edition, promise = notice.version * EDITIONS, notice.promise
         if promise is not None:
-            async with self._renewing:
+            async with _Promptly(self._renewing):
                 assert self._current is not None, "it has a version"
                 if self._stored.version != notice.version or self._declines(promise) or self._current.edition + 1 == edition + EDITIONS:
                     return None
@@ -445,7 +460,7 @@ class NodeLease:
     async def _learn(self, notice: VersionNotice) -> None:
         """Give new statements the version of a notice, or a later one.  Raises PortError, SqlError."""
         if self._lacks(notice) and notice.change is not None and not self.is_old:
-            async with self._renewing:
+            async with _Promptly(self._renewing):
                 if self._stored is not None and self._stored.version + 1 == notice.version and self._row is not None:
                     catalog, now = await notice.change.applied_to(self._stored), await self._fresh_timestamp()
                     if self._row is not None and now < self._row.expiration:

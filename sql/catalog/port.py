@@ -96,5 +96,8 @@ class CatalogSnapshot(Protocol):
     def publications(self, database_id: int) -> Sequence[PublicationDescriptor]:
         """List the publications of a database."""
 
+    def members_of_kind(self, database_id: int, kind: str) -> Sequence[Member]:
+        """List the members of a database that have a KIND."""
+
     def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
         """Return the members of exactly this name."""

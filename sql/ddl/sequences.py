@@ -141,12 +141,16 @@ class AlterSequencePlan:
             if not self._statement.if_exists:
                 raise
             return Result("ALTER SEQUENCE", notices=(Notice(f'relation "{name[-1]}" does not exist, skipping'),))
-        position = await settle_sequence(execution, known)
+        position = None if options.is_only_owner else await settle_sequence(execution, known)
 
         async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
             names = names_of(editor.catalog, execution.session)
             old = names.sequence(name)
-            alter_sequence(old, _with_owner(with_options(old, options), options, names), options, position, editor)
+            new = _with_owner(with_options(old, options), options, names)
+            if position is None:
+                editor.replace_sequence(old, new)
+            else:
+                alter_sequence(old, new, options, position, editor)
             return ()
 
         return await DdlPlan("ALTER SEQUENCE", edit).run(execution)

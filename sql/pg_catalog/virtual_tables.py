@@ -50,6 +50,8 @@ class VirtualTable:
 
     async def find(self, pairs: Sequence[Pair], wanted: Collection[int], *, is_repeated: bool) -> Sequence[Row]:
         """Return the rows that have one of some distinct values.  is_repeated: other lookups will follow.  Raises PortError."""
+        if len(pairs) == 1 and (known := self._found.get(pairs[0])) is not None:
+            return known and self._completed(known, wanted)
         positions = () if len(pairs) < 2 else {position for position, _ in pairs}
         fetched, rows = None, list[Row]()
         if self._cached is None and self._all is None and self._schema == PG_CATALOG and not is_repeated and pairs and len(positions) < 2:

@@ -422,7 +422,7 @@ class Hooks:
         self.wrap(bulk_limits, "PART_BLOCK_ROWS_MIN", lambda _: PART_ROWS_MIN + 1)
         # Two of three changes go in steps, as those of large tables do.
         turns = itertools.cycle((False, False, True))
-        self.wrap(executor, "may_run_in_one_commit", lambda original: lambda statement: original(statement) and next(turns))
+        self.wrap(executor, "may_run_in_one_commit", lambda original: lambda *given: original(*given) and next(turns))
         self.wrap(draft, "can_outlive", can_outlive)
         self.wrap(OnlineChange, "run", run)
         self.wrap(actions, "bind_writer", bind_writer)

@@ -196,7 +196,7 @@ class CatalogObject:
         yield from ()
 
     def unlisted_tables(self) -> Sequence[TableDescriptor]:
-        """Return the tables whose parts may be `unlisted_dependents`; None if any object may be one."""
+        """Return the tables whose parts may be `unlisted_dependents`."""
         return ()
 
     def unlisted_dependents(self, objects: Iterable["CatalogObject"]) -> Iterator["CatalogObject"]:

@@ -175,10 +175,10 @@ class AlterPartitionsPlan:
             return Result(statement.tag, notices=(Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),))
         if statement.detaching == "CONCURRENTLY" and execution.is_in_txn_block and (execution.caller is not None or not execution.is_alone):
             raise ActiveTransactionError("ALTER TABLE ... DETACH CONCURRENTLY cannot run inside a transaction block")
-        need_txn_block(execution)
-        if statement.is_index:
+        if statement.is_index and execution.is_in_txn_block:
             await edit_draft(partial(_attach_index, statement, binder), execution)
             return Result(statement.tag)
+        need_txn_block(execution)
         parent, table = [binder.names.table(name) for name in (statement.name, statement.partition)]
         binder.access.check_owner(parent)
         if parent.partition_key is None:

@@ -27,6 +27,11 @@ class SequenceOptions(msgspec.Struct, kw_only=True):
     owner: TableName | None = None
     name: TableName | None = None
 
+    @property
+    def is_only_owner(self) -> bool:
+        """Whether they leave the sequence's values as they are."""
+        return self == SequenceOptions(owner=self.owner)
+
 
 class CreateSequenceStatement(msgspec.Struct, frozen=True, kw_only=True):
     """CREATE [TEMPORARY | UNLOGGED] SEQUENCE [IF NOT EXISTS] name [option …]."""

@@ -90,6 +90,7 @@ def edit_something(editor: CatalogEditor, number: int, chance: random.Random) ->
 @pytest.mark.parametrize("seed", range(5))
 def test_reading_only_changes_gives_the_same_catalogue_as_reading_all(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(catalog_rows, "CHANGES_MAX", 12)
+    monkeypatch.setattr(catalog_rows, "LATEST_VERSIONS", 3)
 
     async def scenario() -> None:
         chance, store = random.Random(seed), LocalStore()
@@ -110,6 +111,23 @@ def test_reading_only_changes_gives_the_same_catalogue_as_reading_all(seed: int,
             for earlier in (catalog, *known[-6:]):
                 assert contents(await load_catalog(store.begin(), earlier)) == whole
             known.append(await load_catalog(store.begin(), known[-1]))
+
+    trio.run(scenario)
+
+
+def test_a_commit_stores_few_changes_and_a_node_far_behind_finds_all() -> None:
+    async def scenario() -> None:
+        store, sizes = LocalStore(), []
+        await found(store)
+        first = catalog = await load_catalog(store.begin())
+        for number in range(200, 250):
+            txn = store.begin()
+            await catalog_rows.write_changes(txn, catalog, {("table", number): (None, table(number, f"t{number}"))}, ())
+            sizes.append(len(txn.writes[CHANGES_KEY]))
+            await txn.commit()
+            catalog = await load_catalog(store.begin(), catalog)
+            assert catalog.changed_since(first.version) == [("table", each) for each in range(200, number + 1)]
+        assert max(sizes) == sizes[catalog_rows.LATEST_VERSIONS]
 
     trio.run(scenario)
 

@@ -33,6 +33,7 @@ CHANGES = (
     "DROP INDEX by_n",
     "DROP TABLE c",
 )
+OTHER_CHANGES = ("CREATE SEQUENCE s", "ALTER SEQUENCE s OWNED BY t.n", "COMMENT ON TABLE t IS 'x'")
 REQUESTS_MAX = 17
 """Of the gateway for one change, with those for timestamps.  Most changes need 11 to 14, of which some travel together."""
 
@@ -88,7 +89,7 @@ def test_a_change_of_a_small_table_is_one_commit(mode: str, monkeypatch: pytest.
         await c.all("CREATE TABLE ids (a SERIAL, b SERIAL, c SERIAL)")
         await trio.sleep(20)  # the ranges get their replicas
         counts = count_traffic(monkeypatch, nodes[2])
-        for text in CHANGES:
+        for text in (*CHANGES, *OTHER_CHANGES):
             for node in nodes:
                 await node.parts.leases.renew()
             before = version_at(nodes[2])
@@ -149,6 +150,24 @@ def test_a_large_or_locked_table_takes_the_usual_way_and_delays_no_other(monkeyp
         await c.run("CREATE INDEX ON t (n)")
         assert version_at(nodes[2]) > before + 3
         assert await a.run("SHOW CONSISTENCY FROM INDEXES") == []
+
+    simulate(body)
+
+
+def test_a_row_that_arrives_before_the_promises_gets_its_entry(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        _, (a, _, c) = await three_nodes(hosts, "strict")
+        await a.run("DELETE FROM t")
+        get_promises = leases.CatalogLeases._get_promises
+
+        async def after_insert(*arguments):
+            monkeypatch.setattr(leases.CatalogLeases, "_get_promises", get_promises)
+            await a.run("INSERT INTO t VALUES (3, 3)")
+            return await get_promises(*arguments)
+
+        monkeypatch.setattr(leases.CatalogLeases, "_get_promises", after_insert)
+        await c.run("CREATE UNIQUE INDEX ON t (n)")
+        assert await state_of(a.run("INSERT INTO t VALUES (4, 3)")) == "23505"
 
     simulate(body)
 

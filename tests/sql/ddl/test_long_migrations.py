@@ -8,7 +8,7 @@ from dsdb.sql.catalog import catalog, catalog_rows, leases
 from dsdb.store.evaluation import validation
 from tests.node.hosts import Hosts, simulate
 from tests.sql.ddl.test_changes_at_once import count_traffic, three_nodes, version_at
-from tests.sql.locks.test_advisory_locks import Background
+from tests.sql.locks.test_advisory_locks import Background, state_of
 
 TABLES = 10
 FIXED = {"requests": 31, "commands": 7, "versions": 4}
@@ -70,6 +70,41 @@ def test_watches_ahead_leave_out_busy_tables_and_make_the_migration_wait_for_wri
             assert await work.after(a, "SELECT 1") == [("index", "ok")]
         await c.run("COMMIT")
         assert await a.run("SHOW CONSISTENCY FROM INDEXES") == []
+
+    simulate(body)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("separator", [", ", " IN ACCESS SHARE MODE; LOCK "], ids=["pg_dump 18", "pg_dump 15"])
+def test_a_dump_claims_ahead_and_keeps_only_the_locks_that_it_names(separator: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def locking(numbers: range) -> str:
+        return f"LOCK {separator.join(f'm{number}' for number in numbers)} IN ACCESS SHARE MODE"
+
+    async def body(hosts: Hosts) -> None:
+        nodes, (a, b, c) = await with_tables(hosts, 20)
+
+        async def is_free(name: str) -> bool:
+            state = await state_of(a.all(f"BEGIN; LOCK {name} NOWAIT"))
+            await a.run("ROLLBACK")
+            return {"ok": True, "55P03": False}[state]
+
+        counts = count_traffic(monkeypatch, nodes[2])
+        await c.all(f"BEGIN READ ONLY; {locking(range(16))}")
+        assert counts["commands"] <= 9
+        await trio.sleep(1.5)
+        assert [await is_free(name) for name in ("m15", "m16")] == [False, True]
+        await c.all(locking(range(16, 17)))
+        assert not await is_free("m16")
+        await c.run("COMMIT")
+        assert await is_free("m17")
+        await b.all("BEGIN; LOCK m8")
+        async with trio.open_nursery() as nursery:
+            work = Background(nursery)
+            await work.start("dump", c, f"BEGIN READ ONLY; {locking(range(12))}", pause_s=0.4)
+            assert await work.after(b, "LOCK m9 NOWAIT") == []
+            await b.run("COMMIT")
+        assert work.ended == [("dump", "ok")]
+        assert not await is_free("m9")
 
     simulate(body)
 

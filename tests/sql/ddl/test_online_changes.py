@@ -133,7 +133,7 @@ def run(scenario: Callable[[Client, Client], Awaitable[None]]) -> None:
         # On a busy machine, what `at_each_version` does before a notification takes longer than that may take.
         patch.setattr(leases, "NOTIFY_SECONDS", PATIENCE_S)
         # The small tables of these tests stand for large or busy ones.
-        patch.setattr(executor, "may_run_in_one_commit", lambda _: False)
+        patch.setattr(executor, "may_run_in_one_commit", lambda *_: False)
         trio.run(main)
 
 
