@@ -21,8 +21,10 @@ Invariants:
 - Ids are never reused.
 """
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from operator import attrgetter
+from itertools import accumulate, repeat
+from operator import add, attrgetter
 from typing import Any, TypeAlias
 
 import msgspec
@@ -364,10 +366,8 @@ def _with_implicit_database(changes: Changes, catalog: Catalog) -> Changes:
 
 def _latest(changes: tuple[VersionChange, ...]) -> tuple[VersionChange, ...]:
     """Keep the latest changes, with at most CHANGES_MAX descriptors in all."""
-    first, named = 0, len(changes) + sum(map(len, map(attrgetter("changed"), changes)))
-    while named > CHANGES_MAX:
-        first, named = first + 1, named - len(changes[first].changed) - 1
-    return changes[first:]
+    sizes = map(add, map(len, map(attrgetter("changed"), reversed(changes))), repeat(1))
+    return changes[len(changes) - bisect_right(list(accumulate(sizes)), CHANGES_MAX) :]
 
 
 def _key_of_name(descriptor: AnyDescriptor | None) -> bytes | None:

@@ -129,8 +129,7 @@ class CachedTable:
         """Those that the statement has used, by the oid of their relation; 0 for the rest."""
         self._is_volatile = False
         """Whether one of them is volatile."""
-        self._context = _context_of(execution.session, self._catalog)
-        self.whole: IndexedRows | None = None if self._is_one_part else self._cached(None, self._context, None)
+        self.whole: IndexedRows | None = None if self._is_one_part else self._cached(None, self._context(), None)
         """All rows, once they are known."""
 
     def all(self) -> Steps[IndexedRows]:
@@ -145,7 +144,7 @@ class CachedTable:
                     yield
             self.whole = whole = _Part(rows, self._catalog, None, None)
             if not self._is_volatile:
-                self._keep(None, self._context, whole)
+                self._keep(None, self._context(), whole)
         return self.whole
 
     def find(self, position: int, value: Datum) -> Steps[Sequence[Row]]:
@@ -163,7 +162,7 @@ class CachedTable:
     def _part(self, relation: Relation | None) -> Steps[IndexedRows]:
         oid = _oid_of(relation)
         relation = None if oid == _VIRTUAL else relation
-        part = self._parts.get(oid) or self._cached(oid, None, relation) or self._cached(oid, self._context, relation)
+        part = self._parts.get(oid) or self._cached(oid, None, relation) or self._cached(oid, self._context(), relation)
         self._parts[oid] = part = part or (yield from self._made(oid, relation))
         return part
 
@@ -180,9 +179,12 @@ class CachedTable:
         if view.volatile_uses:
             self._is_volatile = True
         else:
-            self._keep(oid, self._context if view.uses_session else None, part)
+            self._keep(oid, self._context() if view.uses_session else None, part)
         yield
         return part
+
+    def _context(self) -> object:
+        return _context_of(self._execution.session, self._catalog)
 
     def _cached(self, oid: int | None, context: object, relation: Relation | None) -> _Part | None:
         """Return a part that serves the statement.  oid: None for all parts together; context: None for one that any session can use."""

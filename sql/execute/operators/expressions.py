@@ -241,6 +241,8 @@ async def _unless_empty(finds_nothing: Callable[[Row, Run], bool], of_no_rows: o
     if not finds_nothing(given, run):
         return await result(given, run)
     run.meter.pace.work += int(RUN_COST)
+    if run.meter.spend(0):
+        await run.pause()
     return of_no_rows
 
 
