@@ -135,3 +135,23 @@ def test_the_statistics_of_statements_tell_their_last_reset(pair: Pair) -> None:
         [(before,)] = connection.execute("SELECT stats_reset FROM pg_stat_statements_info")
         connection.execute("SELECT pg_stat_statements_reset()")
         assert connection.execute("SELECT dealloc, stats_reset > %s FROM pg_stat_statements_info", [before]).fetchall() == [(0, True)]
+
+
+def test_a_dump_as_15_keeps_the_constraints_of_18(pair: Pair) -> None:
+    first, second = (new_database(pair.node, name) for name in ("as_15", "from_15"))
+    schema = """
+        CREATE TABLE t (k int, d int4range, a int CHECK (a > 0) NOT ENFORCED, b int NOT NULL NO INHERIT);
+        CREATE TABLE c () INHERITS (t); ALTER TABLE t ADD PRIMARY KEY (k, d WITHOUT OVERLAPS);
+        INSERT INTO c VALUES (1, '[1,2)'); ALTER TABLE t ADD NOT NULL a NOT VALID"""
+    pair.tools.load(first, schema)
+    pair.tools.load(second, pair.tools.dump(make_conninfo(first, options="-c postgres_version=15")))
+    query = "SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = 't'::regclass AND contype <> 'n' ORDER BY conname"
+    assert [text for (text,) in rows(second, query)] == [
+        "CHECK ((a > 0)) NOT ENFORCED",
+        "CHECK ((a IS NOT NULL)) NOT VALID",
+        "CHECK ((b IS NOT NULL)) NO INHERIT",
+        "PRIMARY KEY (k, d WITHOUT OVERLAPS)",
+    ]
+    with psycopg.connect(first, autocommit=True) as connection:
+        connection.execute("SET postgres_version = 15; ALTER TABLE t DROP CONSTRAINT t_a_not_null, DROP CONSTRAINT t_b_not_null")
+        assert connection.info.server_version == 150_000

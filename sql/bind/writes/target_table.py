@@ -335,6 +335,9 @@ class RowConstraints:
         if isinstance(name, int):
             return self._null_error(row, name)
         message = f'new row for relation "{self._table.name}" violates check constraint "{name}"'
+        for index in [each for each in self._table.indexes if each.has_period and each.name == name]:
+            period = self._table.column_by_id(index.columns[-1].column_id).name
+            message = f'empty WITHOUT OVERLAPS value found in column "{period}" in relation "{self._table.name}"'
         return concerning(CheckViolationError(message, detail=self.spelled(row)), self._table, constraint=name)
 
     def spelled(self, row: Sequence[Datum]) -> str | None:

@@ -37,7 +37,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, attribute_numbers, composites, relation_oid
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
-from dsdb.sql.pg_catalog.postgres.not_null_rows import listed_not_nulls
+from dsdb.sql.pg_catalog.postgres.not_null_rows import is_shown_as_check, listed_not_nulls, shown_as_checks
 from dsdb.sql.pg_catalog.postgres.operator_rows import exclusion_oids
 from dsdb.sql.pg_catalog.postgres.partition_rows import (
     inheritance_of,
@@ -124,7 +124,7 @@ def _table_class(view: CatalogView, table: TableDescriptor) -> Fields:
         "relam": 0 if is_view else _HEAP,
         "relnatts": sum(not column.hidden for column in table.columns),
         "relhasindex": bool(view.indexes_of(table)),
-        "relchecks": sum(check.not_null is None for check in table.checks),
+        "relchecks": sum(check.not_null is None for check in table.checks) + len(shown_as_checks(view, table)),
         "relhasrules": is_view or table.is_materialized or bool(table.rules),
         "relreplident": "n" if is_view else table.replica_identity,
         "relhastriggers": table.has_triggers,
@@ -160,7 +160,7 @@ def attribute_rows(view: CatalogView) -> Rows:
                 "attstattarget": view.statistics_target(column.statistics_target),
             }
             own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id)
-            own["attnotnull"] = not column.nullable or is_sequence or (column.is_required and view.postgres.names_not_null)
+            own["attnotnull"] = is_sequence or (column.is_required and not is_shown_as_check(view, column))
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
             own |= {"attgenerated": "v"} if column.is_virtual and not _is_older_dump(view) else {}
             own |= inheritance_of(view, table, column) if table.inherits_from else {}
@@ -287,9 +287,9 @@ def constraint_rows(view: CatalogView) -> Rows:
         for found in view.indexes_of(table):
             if found.is_constraint:
                 key = [numbers.get(part.column_id, 0) for part in found.index.columns]
-                kind = (
-                    "p" if found.is_primary or found.index.is_key else "x" if found.index.exclusion and not found.index.has_period else "u"
-                )
+                # Without conperiod, pg_dump would drop WITHOUT OVERLAPS from a key.  It copies the text of an exclusion constraint.
+                is_exclusion = found.index.exclusion and not (found.index.has_period and view.postgres.has_newer_catalog)
+                kind = "x" if is_exclusion else "p" if found.is_primary or found.index.is_key else "u"
                 own: Fields = {
                     "oid": found.oid,
                     "conname": found.index.name,

@@ -138,7 +138,9 @@ def parse_interval(text: str, default_unit: str = "second", *, is_minutes: bool 
     try:
         return check_interval(read_interval(text, default_unit, is_minutes=is_minutes, is_standard=is_standard))
     except BadFormatError:
-        raise _invalid("interval", text) from None
+        error = _invalid("interval", text)
+        error.hint = "dsdb does not support infinite intervals." if "infinity" in text.lower() else None
+        raise error from None
     except FieldOverflowError:
         raise IntervalOverflowError(f'interval field value out of range: "{text}"') from None
 

@@ -289,7 +289,7 @@ INSERT 0 0
 
 INSERT INTO stay VALUES (1, 2, 'empty');
 ---
-23514 new row for relation "stay" violates check constraint "stay_pkey"
+23514 empty WITHOUT OVERLAPS value found in column "period" in relation "stay"
 detail: Failing row contains (1, 2, empty).
 
 INSERT INTO stay VALUES (1, 2, NULL);
@@ -349,7 +349,7 @@ detail: Key (room, period)=(1, [2,3)) conflicts with existing key (room, period)
 
 INSERT INTO rooms VALUES (1, 'empty');
 ---
-23514 new row for relation "room" violates check constraint "room_pkey"
+23514 empty WITHOUT OVERLAPS value found in column "period" in relation "room"
 detail: Failing row contains (1, empty).
 
 ALTER TABLE rooms ADD FOREIGN KEY (room, period) REFERENCES stay;
