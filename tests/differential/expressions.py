@@ -15,6 +15,7 @@ EXCLUDED = {
     "numerics without a scale, computed": "the engine gives them 12 digits behind the point: compared by value",
     "avg, stddev, variance of numeric": "as quotients: compared with a tolerance",
     "sqrt, power, exp, ln of numeric": "give double precision; only float8 arguments are generated",
+    "a choice of varchar and text": "is text in either order, as released; so nullif of varchar, which is text, is cast back",
     "sum, avg of float8": "the order of addition is free: compared with a tolerance",
     "LIMIT without a total order": "either may give any of the tied rows; LIMIT comes with an order by every output column",
     "~ with classes and back references": "RE2 is not Tcl's engine; only plain patterns are generated",
@@ -368,7 +369,7 @@ class Expressions:
                 f"CASE WHEN {test} THEN {first} ELSE {second} END",
                 f"CASE WHEN {test} THEN {first} END",
                 f"coalesce({first}, {second})",
-                f"nullif({first}, {second})",
+                f"nullif({first}, {second}){'::varchar' * (family == 'varchar')}",
                 f"CASE {self.make('int4', depth - 1)} WHEN 1 THEN {first} WHEN 2 THEN {second} END",
             ]
         )

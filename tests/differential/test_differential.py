@@ -88,13 +88,10 @@ def test_a_comparison_guards_the_later_conjuncts(databases: Differences, text: s
     assert differences.counts == {"same": 2}, differences.found
 
 
-@pytest.mark.parametrize(("one", "other"), [("v", "nullif(v, 'a')"), ("x", "v")])
-def test_the_first_of_varchar_and_text_gives_the_type(databases: Differences, one: str, other: str) -> None:
+def test_generated_choices_do_not_mix_varchar_and_text(databases: Differences) -> None:
     differences = Differences(databases.postgres, databases.ours)
-    cases = f"CASE id WHEN 1 THEN {one} WHEN 2 THEN {other} END, CASE id WHEN 1 THEN {one} ELSE {other} END"
-    differences.with_postgres(Query(f"SELECT {cases}, coalesce(NULL, {one}, {other}), least({one}, {other}) FROM moments"))
-    differences.with_postgres(Query(f"SELECT {one} FROM moments UNION SELECT {other} FROM moments EXCEPT SELECT 'a'::text"))
-    assert differences.counts == {"same": 4}, differences.found
+    compare_generated(differences, 997267059)
+    assert not differences.found
 
 
 @pytest.mark.parametrize("seeds", THREADED)

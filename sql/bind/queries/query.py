@@ -23,7 +23,7 @@ from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, Relati
 from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.select import bind_select
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, allow_clauses
-from dsdb.sql.bind.scalars.coerce import chosen_type, coerce_exactly, common_type, require_equality, unify, without_fixed_length
+from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, require_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, check_determinate, collation_of_type, common_collation
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
@@ -288,8 +288,7 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         types.append(without_fixed_length(common) if UNKNOWN in (ours.type, theirs.type) else common)
     if isinstance(node, exp.Union) and node.args.get("distinct"):
         left, right = _with_duplicates(node.this, left, types), _with_duplicates(node.expression, right, types)
-    chosen = [chosen_type(type_, [found.type]) for type_, found in zip(types, left.columns)]
-    left, right = cast_query(state, left, chosen), cast_query(state, right, types)
+    left, right = cast_query(state, left, types), cast_query(state, right, types)
     if node.args.get("distinct") or not isinstance(node, exp.Union):
         for found in left.columns:
             require_equality(column(found.duckdb_name, found.type, nullable=True))

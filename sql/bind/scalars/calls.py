@@ -15,7 +15,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import OBJECT_CALLS
-from dsdb.sql.bind.scalars.coerce import cast, chosen_type, coerce, is_unknown, unify, with_blanks
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, unify, with_blanks
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.json_building import JSON_CALLS
 from dsdb.sql.bind.scalars.json_constructors import CLAUSE_CONSTRUCTORS, CONSTRUCTORS, returned_by_aggregate
@@ -171,9 +171,8 @@ def is_built_in(name: str) -> bool:
 def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if not arguments:
         raise SqlSyntaxError("COALESCE needs an argument", position=position_of(node))
-    given = [binder.bind(argument) for argument in arguments]
-    values, type_ = unify(given, "COALESCE")
-    return coalesce_of(values, chosen_type(type_, [each.type for each in given]))
+    values, type_ = unify([binder.bind(argument) for argument in arguments], "COALESCE")
+    return coalesce_of(values, type_)
 
 
 def _bind_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:

@@ -57,7 +57,6 @@ from dsdb.sql.types.sql_type import (
     TEXT,
     UNKNOWN,
     VARBIT,
-    VARCHAR,
     SqlType,
     TypeName,
     array_of,
@@ -535,17 +534,6 @@ def unify(nodes: Sequence[Scalar], what: str) -> tuple[list[Scalar], SqlType]:
         type_ = type_.with_collation(collation := common_collation(nodes))
         nodes = in_collation(collation, nodes)
     return [coerce_exactly(node, type_) for node in nodes], type_
-
-
-def chosen_type(common: SqlType, types: Sequence[SqlType]) -> SqlType:
-    """Return the type of a choice among values of a common type.  TEXT and VARCHAR convert to each other, so the first one decides.
-
-    The values stay TEXT, which needs no cast that would hide a column from its indexes.
-    """
-    if common.name is not TypeName.TEXT:
-        return common
-    first = next((each.evaluated for each in types if each.name is not TypeName.UNKNOWN), common)
-    return VARCHAR.with_collation(common.collation) if first.name is TypeName.VARCHAR else common
 
 
 def without_fixed_length(type_: SqlType) -> SqlType:

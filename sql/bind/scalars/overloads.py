@@ -19,7 +19,6 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.literal_parameters import fold_literals
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
-    chosen_type,
     coerce,
     coerce_exactly,
     common_type,
@@ -125,8 +124,6 @@ def fit_arguments(overload: Overload, arguments: Sequence[Scalar]) -> tuple[list
         nodes, common = unify([fitted[index] for index in shared], overload.name.upper())
         if overload.name in ("min", "max") and common.is_row:
             note_since(6)
-        if overload.name in ("greatest", "least"):
-            common = chosen_type(common, [each.type for each in arguments])
         if overload.name in _SORTING:
             require_order(nodes[0])
         elif overload.name == "nullif":

@@ -8,7 +8,7 @@ from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import with_information_check
-from dsdb.sql.bind.scalars.coerce import cast, chosen_type, coerce, collated, is_unknown, to_domain, unify
+from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
 from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order
@@ -80,9 +80,8 @@ def _bind_case(node: exp.Expr, binder: Binder) -> Scalar:
     default = node.args.get("default")
     values = [binder.bind(branch.args["true"]) for branch in node.args["ifs"]]
     values.append(constant(None, UNKNOWN) if default is None else binder.bind(default))
-    types = [each.type for each in (values[-1], *values)]  # PostgreSQL takes ELSE first
     values, type_ = unify(values, "CASE")
-    return case_of(zip(conditions, values), values[-1], chosen_type(type_, types), nullable=any(map(nullable_of, values)))
+    return case_of(zip(conditions, values), values[-1], type_, nullable=any(map(nullable_of, values)))
 
 
 _FROM_BYTEA = {SMALLINT.name: "AS_INT2", INT.name: "AS_INT4", BIGINT.name: "AS_INT8"}

@@ -29,7 +29,7 @@ from dsdb.sql.ir.scalars import (
     negated,
 )
 from dsdb.sql.plan.rewrites.context import Context, changed
-from dsdb.sql.types.sql_type import BOOL, TEXT, VARCHAR, SqlType
+from dsdb.sql.types.sql_type import BOOL
 
 BRANCHES_MAX = 64
 """Longest OR, in branches, from which conditions are derived."""
@@ -87,13 +87,9 @@ def _folded(condition: Scalar, context: Context) -> Scalar:
                 return node
             return connected(Or if is_or else And, new) if new else constant(not is_or, BOOL)
         chosen = _of_case(node, context) if isinstance(node, Case) else _of_coalesce(node, context) if isinstance(node, Coalesce) else None
-        return _folded(chosen, context) if chosen is not None and _has_type(chosen, node.type) else None
+        return _folded(chosen, context) if chosen is not None and chosen.type == node.type else None
 
     return rewritten(condition, fold)
-
-
-def _has_type(value: Scalar, type_: SqlType) -> bool:
-    return value.type == type_ or (value.type, type_) == (TEXT, VARCHAR)
 
 
 def _of_case(node: Case, context: Context) -> Scalar | None:

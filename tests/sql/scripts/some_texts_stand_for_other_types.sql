@@ -85,3 +85,15 @@ SELECT host(client_addr) FROM (SELECT '::1'::text AS client_addr) a;
 ---
 42883 function host(text) does not exist
 hint: there is host(inet)
+
+# A choice of VARCHAR and TEXT is TEXT.  In PostgreSQL the first one decides, but views and indexes of released versions rely on this.
+CREATE TABLE mixed AS SELECT 'a '::varchar AS v, 'b'::text AS x, 'a'::char(2) AS c;
+CREATE FUNCTION are_equal(anyelement, anyelement) RETURNS bool LANGUAGE sql AS 'SELECT $1 = $2';
+SELECT are_equal(coalesce(v, x), x), least(v, x) = c AS least, CASE WHEN x = '' THEN x ELSE v END = c AS chosen,
+    (SELECT v UNION SELECT v::text) = c AS united FROM mixed;
+---
+SELECT 1
+CREATE FUNCTION
+are_equal | least | chosen | united
+f | f | f | f
+SELECT 1
