@@ -9,7 +9,7 @@ A column stores only what differs from the default, so the tables of earlier ver
 
 Invariants:
 - The constraints of a table have different names.  A NOT NULL gives way, because sessions as 15 do not know of its name.
-- Sessions as 15 store no generated names.  Before cluster version 6, given names are accepted and not stored.
+- Sessions as 15 store no generated names.  Before cluster version 6 they drop a name in the definition of a column, as 0.5 did.
 
 Not here: the actions of ALTER TABLE (`dsdb.sql.ddl.tables.not_nulls`).
 """
@@ -117,8 +117,6 @@ def with_not_null(table: TableDescriptor, column: str, **changes: object) -> Tab
 
 def with_fixed_names(table: TableDescriptor, before: TableDescriptor | None, catalog: Catalog) -> TableDescriptor:
     """Store the names that do not follow from those of a new or altered table and its columns.  Raises DuplicateObjectError."""
-    if not stores_names(catalog):
-        return table
     known = {} if before is None else {each.column.column_id: each for each in not_nulls(before).values()}
 
     def kept(column: ColumnDescriptor) -> ColumnDescriptor:

@@ -67,22 +67,24 @@ def test_a_session_as_15_neither_sees_nor_meets_the_names() -> None:
     trio.run(run)
 
 
-@pytest.mark.parametrize("version", [15, 18])
-def test_released_statements_do_not_need_cluster_version_6(version: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_released_statements_do_not_need_cluster_version_6(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         database, session = LocalDatabase(), SessionState()
         with monkeypatch.context() as patch:
             patch.setattr(formats, "CLUSTER", 5)
             await database.found()
         for statement in (
-            f"SET postgres_version = {version}",
+            "SET postgres_version = 15",
             "CREATE TABLE t (a int CONSTRAINT x NOT NULL, b int)",
             "CREATE TABLE child (NOT NULL a) INHERITS (t)",
             "CREATE TABLE copied (LIKE t INCLUDING ALL)",
-            "ALTER TABLE t ADD CONSTRAINT y NOT NULL b",
+            "ALTER TABLE t ALTER b SET NOT NULL, ADD c int CONSTRAINT y NOT NULL",
+            "GRANT ALL ON t TO PUBLIC",
             "ALTER TABLE t RENAME TO u",
             "CREATE DOMAIN d AS int CONSTRAINT x NOT NULL",
             "ALTER DOMAIN d RENAME TO e",
+            "SET postgres_version = 18",
+            "CREATE TABLE plain (a int PRIMARY KEY, b int NOT NULL)",
         ):
             await database.run(session, statement)
         assert "\n5\n" in await shown(database, session, "SHOW CLUSTER SETTING version")

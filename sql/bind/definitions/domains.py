@@ -46,7 +46,8 @@ def changed_domain(domain: DomainDescriptor, action: DomainAction, binder: State
         case SetRequired(is_required=False):
             return _replace(domain, is_required=False, not_null_name="", not_null_comment=None)
         case SetRequired():
-            name = action.name if action.name and stores_names(binder.catalog) else ""
+            is_kept = action.is_added or binder.session.settings.postgres.names_not_null or stores_names(binder.catalog)
+            name = action.name if action.name and is_kept else ""
             return domain if domain.is_required else _replace(domain, is_required=True, not_null_name=name)
         case ChangeCheck() if means_not_null(action, domain, binder):
             return changed_domain(domain, SetRequired(False), binder) if action.fields is None else _changed_not_null(domain, action.fields)

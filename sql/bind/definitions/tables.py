@@ -218,7 +218,7 @@ class _Reader:
         if column is None:
             raise UndefinedColumnError(f'column "{name.name}" of relation "{self._name}" does not exist', position=name.position)
         column.change(nullable=False)
-        if new.name and stores_names(self._binder.catalog):
+        if new.name and (new.is_constraint or self._binder.session.settings.postgres.names_not_null or stores_names(self._binder.catalog)):
             column.descriptor = changed_not_null(column.descriptor, name=new.name)
         if new.is_no_inherit:
             column.descriptor = changed_not_null(column.descriptor, is_no_inherit=True)
@@ -226,7 +226,7 @@ class _Reader:
     def _inherit_not_nulls(self, declared: Set[str]) -> None:
         """Give the columns the NOT NULL of the parents.  declared: the columns that have one of their own."""
         above = inheritable_not_nulls(*self.parents)
-        is_named = self._binder.session.settings.postgres.names_not_null and stores_names(self._binder.catalog)
+        is_named = self._binder.session.settings.postgres.names_not_null
         for column in [each for each in self._columns if each.descriptor.name in above]:
             column.change(nullable=False)
             own = column.descriptor

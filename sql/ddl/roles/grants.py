@@ -19,7 +19,7 @@ from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import grantable, supported
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
-from dsdb.sql.catalog.roles import NEWER_RIGHTS_SINCE, OWNER_ID, PUBLIC_ID, DefaultGrant, Grant, Right
+from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, DefaultGrant, Grant, Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.ddl.core.checks import role_id_of
 from dsdb.sql.ddl.core.objects import CatalogObject, RelationObject, place_of
@@ -83,7 +83,7 @@ class GrantChange:
     def __init__(self, statement: GrantStatement, editor: CatalogEditor, session: SessionState) -> None:
         self._statement = statement
         self._editor = editor
-        self._meant = _meant_rights(statement, editor, session)
+        self._meant = _meant_rights(statement, session)
         self._place = place_of(editor.catalog, session)
         self._access = Access(editor.catalog, session.current_user)
         self._role_ids = [role_id_of(name, editor, session) for name in statement.roles]
@@ -210,9 +210,9 @@ class GrantChange:
         return tuple([grant for grant in left if grant.rights])
 
 
-def _meant_rights(statement: GrantStatement, editor: CatalogEditor, session: SessionState) -> Right:
+def _meant_rights(statement: GrantStatement, session: SessionState) -> Right:
     """Return a mask for the rights of a statement.  GRANT ALL gives MAINTAIN only as PostgreSQL 18, and REVOKE ALL always takes it."""
-    has_maintain = session.settings.postgres.has_maintain and editor.catalog.format >= NEWER_RIGHTS_SINCE
+    has_maintain = session.settings.postgres.has_maintain
     return ~Right.MAINTAIN if statement.is_every_right and not (has_maintain or statement.is_revoked) else EVERY_RIGHT
 
 
@@ -260,7 +260,7 @@ def plan_default_privileges(statement: DefaultPrivilegesStatement) -> DdlPlan:
         database = catalog.database(names.database)
         assert database is not None, "the session's"
         grants = database.default_grants
-        change = msgspec.structs.replace(statement.grant, rights=statement.grant.rights & _meant_rights(statement.grant, editor, session))
+        change = msgspec.structs.replace(statement.grant, rights=statement.grant.rights & _meant_rights(statement.grant, session))
         for creator_id in creators:
             for place in places:
                 for name in statement.grant.roles:

@@ -17,7 +17,6 @@ from dsdb.sql.catalog.not_nulls import (
     inherited_count,
     is_local,
     not_nulls,
-    stores_names,
     with_not_null,
 )
 from dsdb.sql.ddl.tables.alteration import Alteration
@@ -38,8 +37,7 @@ def set_not_null(action: SetNotNull, alteration: Alteration) -> None:
         drop_not_null(column, alteration)
         return
     if not column.is_required:
-        name = action.name if stores_names(alteration.editor.catalog) else ""
-        alteration.table = with_not_null(alteration.table, column.name, name=name, is_no_inherit=action.is_no_inherit)
+        alteration.table = with_not_null(alteration.table, column.name, name=action.name, is_no_inherit=action.is_no_inherit)
     elif action.is_constraint:
         _check_repeats(action, not_nulls(alteration.table)[column.name], alteration)
     require(column.name, alteration, is_valid=action.is_valid)
@@ -99,7 +97,7 @@ def _is_in_key(column: ColumnDescriptor, table: TableDescriptor) -> bool:
 
 
 def _note_origin(column: str, alteration: Alteration, **changes: object) -> None:
-    if alteration.names_not_null and stores_names(alteration.editor.catalog):
+    if alteration.names_not_null:
         alteration.table = with_not_null(alteration.table, column, **changes)
 
 

@@ -23,7 +23,6 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.not_nulls import stores_names
 from dsdb.sql.catalog.object_ids import domain_check_oids, not_null_oid
 from dsdb.sql.catalog.object_index import tables_with_type
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
@@ -79,7 +78,7 @@ class Domain(MemberType[DomainDescriptor]):
     def relocate(self, editor: CatalogEditor, name: str, schema_id: int | None) -> None:
         """Rename or move it.  Its NOT NULL keeps its name."""
         session, not_null = self.place.session, self.desc.not_null
-        if not_null and name != self.name and session and session.settings.postgres.names_not_null and stores_names(editor.catalog):
+        if not_null and name != self.name and session and session.settings.postgres.names_not_null:
             self.change(editor, not_null_name=not_null.name)
         super().relocate(editor, name, schema_id)
 
