@@ -92,7 +92,7 @@ class NodeBackups:
                 result = await _restore(statement, chain, timestamp_for(chain.links, moment), execution)
             case _:
                 result = await inspect(chain, execution, is_check=statement.reads_files)
-        result.notices = (*notices, *result.notices)
+        result.notices = (*notices, *result.notices, *execution.services.catalogs.format_warnings(execution.catalog))
         return result
 
     async def _add(self, statement: BackupStatement, chain: Chain, execution: Execution) -> Result:

@@ -94,6 +94,7 @@ class ClusterCommandPlan:
                     await _raise_version(setting, text, execution)
                 else:
                     await _translate_refusal(steering.change_setting(setting.name, await _usable_value(setting, text, execution)))
+                execution.attempt.notices += execution.services.catalogs.format_warnings(execution.catalog)
                 return Result("SET CLUSTER SETTING" if text is not None else "RESET CLUSTER SETTING", row_count=None)
             case ShowClusterStatement(name=None):
                 rows = await cluster_setting_rows(execution)

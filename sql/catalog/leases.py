@@ -52,6 +52,7 @@ from dsdb.sql.catalog.node_lease import (
 )
 from dsdb.sql.catalog.row_layouts import is_same_definition
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
+from dsdb.sql.notice import Notice
 from dsdb.sql.ports.transactions import (
     CommitDisturbedError,
     Isolation,
@@ -277,6 +278,13 @@ class CatalogLeases(NodeLease):
             return
         await self.check_versions(what, format, is_final=True)
         await self.change(edit, committed=committed)
+
+    def format_warnings(self, before: Catalog) -> tuple[Notice, ...]:
+        """Return a warning for the client of a change if the cluster's version has risen since the catalogue with which it began."""
+        if self._stored is None or self._stored.format <= before.format:
+            return ()
+        raised = f"the cluster's version was raised from {before.format} to {self._stored.format}"
+        return (Notice(f"{raised}: older releases of dsdb can no longer join it or open its stores", "01000", "WARNING"),)
 
     # Ids.
 

@@ -348,7 +348,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._is_implicit = False
         if self._state.transaction is not None:
             (statement,) = await self.session.executor.prepare_in_thread(text)
-            await self.session.executor.run(self._state, statement, ())
+            for notice in (await self.session.executor.run(self._state, statement, ())).notices:
+                self.queue(notice_response(notice))
 
     async def _query(self, message: Query) -> None:
         self.session.begin_statement(QUERY, message.text)

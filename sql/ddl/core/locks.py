@@ -150,7 +150,9 @@ async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T]], execution
     execution.release_catalog()
     while True:
         try:
-            return await execution.services.catalogs.change(locked_edit, committed=committed)
+            result = await execution.services.catalogs.change(locked_edit, committed=committed)
+            execution.attempt.notices += execution.services.catalogs.format_warnings(execution.catalog)
+            return result
         except LocksNeededError as error:
             wanted = error.locks
         await take(wanted, execution)

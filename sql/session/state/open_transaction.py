@@ -134,7 +134,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
     is_checked: bool = False
     """Whether its COMMIT has checked the deferred constraints."""
     last_notices: tuple[Notice, ...] = ()
-    """Those of the triggers that its COMMIT has fired."""
+    """Those of its COMMIT, and of the triggers that this has fired."""
     counts: dict[int, TableCounts] = {}
     """Its reads and writes, by table id."""
     scans: RecentScans = msgspec.field(default_factory=RecentScans)

@@ -68,6 +68,8 @@ async def commit_with_draft(
                 committed=committed,
                 deadline=partial(session.locks.deadline_of_draft, txn),
             )
+            if (warnings := services.catalogs.format_warnings(base)) and session.shows("WARNING"):
+                transaction.last_notices += warnings
             return
         except (TransactionRetryError, DeadlineExceededError) as error:
             if tries == TRIES_MAX or session.transaction is not transaction or not _may_repeat(error, transaction):
