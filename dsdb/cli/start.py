@@ -502,7 +502,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None, 
         tell(f"asks {', '.join(map(str, config.join))} for the cluster (--join)", is_logged=False)
     node.on_store_failure = partial(_fail_soon, is_alone=member is None)
     node.on_waiting = lambda: tell(WAITS)
-    node.on_unused_option = partial(tell, err=True, is_logged=False)
+    node.on_unused_option = partial(tell, err=True)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watchdog.run)
         await nursery.start(_obey_signals, node, _ending_signals(config), nursery.cancel_scope, watchdog, log_path(config.store), member)
