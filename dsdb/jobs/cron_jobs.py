@@ -107,7 +107,7 @@ def _installations(catalog: Catalog) -> dict[int, _Installation]:
     found = {}
     for database in catalog.databases():
         if (extension := fixed_extension(catalog, database.database_id, PG_CRON)) is not None:
-            settings = {CRON_ZONE: "UTC", CRON_LAUNCHES: "off" if extension.is_copy else "on"} | dict(database.settings)
+            settings = {CRON_ZONE: "UTC", CRON_LAUNCHES: "on"} | dict(database.settings)
             zone, launches = [SETTINGS[name].checked(name, settings[name]) for name in (CRON_ZONE, CRON_LAUNCHES)]
             found[extension.extension_id] = _Installation(database.name, zone, launches == "on")
     return found
@@ -135,6 +135,10 @@ class CronJobs(JobRunner[CronJob]):
         self._has_rows = False
         self._pruned_at: dict[int, int] = {}
         """The run after which each history was last pruned."""
+        self._searched: set[int] = set()
+        """Extensions whose history this node has searched for unfinished runs since their jobs were last paused."""
+        self.runs_failed = 0
+        """Failed runs that this node has recorded."""
 
     async def rows(self, txn: Transaction) -> Sequence[CronJob]:
         """Return the rows of all jobs, and let the stored ones follow the tables `cron.job` for the next step."""
@@ -161,8 +165,13 @@ class CronJobs(JobRunner[CronJob]):
                 return
         wanted: dict[int, tuple[str, str, str]] = {}
         if place is not None and place.launches_jobs:
-            jobs = await CronTables(self._executor, place.database, extension_id).active_jobs()
+            tables = CronTables(self._executor, place.database, extension_id)
+            jobs = await tables.active_jobs()
             wanted = {job_id: (schedule, place.zone, user) for job_id, schedule, user in jobs}
+            if extension_id not in self._searched:
+                await self._adopt_unfinished(extension_id, tables)
+        else:
+            self._searched.discard(extension_id)
         known = {job_id: (row.schedule, row.zone, row.user) for job_id, row in rows.items()}
         changed = [CronJob(extension_id, job_id) for job_id in wanted | known if wanted.get(job_id) != known.get(job_id)][:CHANGES_MAX]
         if not changed:
@@ -179,6 +188,16 @@ class CronJobs(JobRunner[CronJob]):
                 txn.put(row.key, msgspec.msgpack.encode(_replace(row, schedule="", user="")))
             await turn()
         await txn.commit()
+
+    async def _adopt_unfinished(self, extension_id: int, tables: "CronTables") -> None:
+        """Give a row to each job with an unfinished run.  In a restored history, that job may be inactive or gone."""
+        if blanks := [CronJob(extension_id, job_id) for job_id in await tables.unfinished_jobs()]:
+            txn = self._services.begin()
+            for blank, stored in zip(blanks, await txn.get([each.key for each in blanks])):
+                if stored is None:
+                    txn.put(blank.key, msgspec.msgpack.encode(blank))
+            await txn.commit()
+        self._searched.add(extension_id)
 
     def _planned(self, row: CronJob, schedule: str, zone: str, user: str) -> CronJob:
         if row.user != user:
@@ -204,17 +223,24 @@ class CronJobs(JobRunner[CronJob]):
         if (place := self._installed.get(job.extension_id)) is None:
             return
         tables = CronTables(self._executor, place.database, job.extension_id)
-        if job.is_unfinished:
-            await tables.fail_unfinished(job.job_id)
+        if job.is_unfinished and await tables.fail_unfinished(job.job_id):
+            self._note_failure(job, place, "interrupted")
         has_room = list(self._running).index(job.key) < RUNS_MAX  # jobs are adopted regardless of the limit
         if has_room and self._is_time(job) and (found := await tables.command(job.job_id, job.schedule, job.user)) is not None:
             await claim.store(is_unfinished=True)
             is_foreign = any(each.database == found[0] != place.database for each in self._installed.values())
-            run_id = await _Run(claim, job, *found, tables, self._services, self._clock).run(_refuse if is_foreign else self._run_command)
+            run = _Run(claim, job, *found, tables, self._services, self._clock)
+            run_id = await run.run(_refuse if is_foreign else self._run_command)
+            if isinstance(run.outcome, SqlError):
+                self._note_failure(job, place, run.outcome.message)
         claim.defer(is_unfinished=False)
         if run_id >= self._pruned_at.get(job.extension_id, 0) + PRUNE_RUNS:
             self._pruned_at[job.extension_id] = run_id
             await tables.prune(run_id)
+
+    def _note_failure(self, job: CronJob, place: _Installation, why: str) -> None:
+        self.runs_failed += 1
+        log.warning('cron job %d of database "%s" has failed: %r', job.job_id, place.database, why[:WHY_CHARS_MAX])
 
 
 async def _stored_jobs(txn: Transaction) -> list[CronJob]:
@@ -245,14 +271,15 @@ class _Run:
         self._tables, self._services, self._clock = tables, services, clock
         self._run_id = 0
         """Its id in the history; 0 before it is there."""
-        self._outcome: str | SqlError = QueryCanceledError("job canceled")
+        self.outcome: str | SqlError = QueryCanceledError("job canceled")
+        """The command's tag, or its error."""
 
     async def run(self, run_command: RunCommand) -> int:
         """Run the command, record its outcome, and return the id of the run.  Raises PortError, SqlErrors."""
         job = self._job
 
         async def in_session() -> None:
-            self._outcome = await run_command(job.user, self._database, self._command, self._begin)
+            self.outcome = await run_command(job.user, self._database, self._command, self._begin)
 
         def cancel_if_removed(stored: CronJob) -> Fields:
             if not stored.schedule:
@@ -262,7 +289,7 @@ class _Run:
         async with trio.open_nursery() as nursery:
             self._claim.on_heartbeat = cancel_if_removed
             nursery.start_soon(in_session)
-        outcome = self._outcome
+        outcome = self.outcome
         if not self._run_id:
             if isinstance(outcome, CannotConnectNowError):
                 raise outcome  # the job stays due

@@ -62,9 +62,14 @@ class CronTables:
         """Record the end of a run."""
         await self._run(f"{_END} runid = $1", run_id, status, message)
 
-    async def fail_unfinished(self, job_id: int) -> None:
-        """Mark the unfinished runs of a job as failed."""
-        await self._run(f"{_END} jobid = $1", job_id, "failed", INTERRUPTED)
+    async def unfinished_jobs(self) -> list[int]:
+        """Return the ids of the jobs that have a run without an end."""
+        sql = "SELECT DISTINCT jobid FROM cron.job_run_details WHERE status = 'running' AND jobid IS NOT NULL ORDER BY 1"
+        return [job_id for (job_id,) in await self._run(sql)]
+
+    async def fail_unfinished(self, job_id: int) -> bool:
+        """Mark the unfinished runs of a job as failed, and tell whether it had any."""
+        return bool(await self._run(f"{_END} jobid = $1 RETURNING runid", job_id, "failed", INTERRUPTED))
 
     async def prune(self, newest_run_id: int) -> None:
         """Delete some of the runs that exceed the limit of the history."""

@@ -102,6 +102,7 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         found[f"txn_replays_{name}"] = (description, float(count), True)
     for name, description, count in parts.row_ttl.counters():
         found[f"ttl_{name}"] = (description, float(count), True)
+    found["cron_runs_failed"] = ("Failed runs of pg_cron that this node has recorded", float(parts.cron_jobs.runs_failed), True)
     with suppress(StorageError):  # a stopping node closes its engine before its HTTP port
         for name, value in parts.store.statistics().items():
             found[f"store_{name}"] = (f"Store: {name.replace('_', ' ')}", value, False)

@@ -342,6 +342,7 @@ async def test_the_other_rules_fire_at_their_limits(host: Host, tmp_path: Path) 
         ("DsdbRefusesStatements", "dsdb_statements_refused_total", 0, 1),
         ("DsdbLeasesMove", "dsdb_store_lease_changes_total", 10, 60),
         ("DsdbOutcomesUnknown", "dsdb_txn_unknown_outcomes_total", 0, 1),
+        ("DsdbCronJobFailed", "dsdb_cron_runs_failed_total", 0, 1),
         ("DsdbSessionsNearLimit", "dsdb_sessions", 800, 950),
         ("DsdbCertificateExpires", "dsdb_certificate_expires_seconds", 15 * 86400, 13 * 86400),
     ):

@@ -165,6 +165,11 @@ groups:
         annotations:
           summary: "The backup of schedule {{ $labels.schedule }} has been due for more than four hours"
           description: "It is slow or hangs. SHOW JOBS has its progress."
+      - alert: DsdbCronJobFailed
+        expr: increase(dsdb_cron_runs_failed_total[1h]) > 0
+        annotations:
+          summary: "A job of pg_cron failed at {{ $labels.instance }}"
+          description: "The node's log names the job and its database, where cron.job_run_details has the error."
       - alert: DsdbChangefeedFailed
         expr: max by (job, changefeed, job_id) (dsdb_changefeed_failed) == 1
         annotations:

@@ -9,7 +9,7 @@ const about = (seconds) => seconds < 120 ? `${seconds} s` : seconds < 7200 ? `${
 const WARNINGS = "SELECT happened_at, what FROM system.events WHERE kind = 'warning' AND happened_at > now() - INTERVAL '1 day' ORDER BY event_id DESC LIMIT 3";
 const WARNINGS_MS = 20000; // the query reads the whole event log
 
-const rowsIfKnown = (sql) => rows(sql, { timeout_ms: 2000 }).catch((error) => {
+const rowsIfKnown = (sql, options) => rows(sql, { timeout_ms: 2000, ...options }).catch((error) => {
   if (!(error instanceof QueryError)) throw error;
   return [];
 });
@@ -67,8 +67,18 @@ const HAS_CRON = "SELECT 1 FROM pg_extension e, pg_namespace n WHERE extname = '
 const CRON_RUNS = `SELECT r.*, j.jobname, j.schedule, 1000 * extract(epoch FROM end_time - start_time)::float8 AS ms
   FROM (SELECT * FROM cron.job_run_details ORDER BY runid DESC LIMIT 50) r LEFT JOIN cron.job j USING (jobid) ORDER BY runid DESC`;
 
-async function scheduledRuns(kinds) {
-  const options = { database: database() };
+const SEARCHED_DATABASES_MAX = 20;
+
+/** A list of databases that begins at one with pg_cron, if there is one. */
+async function cronChoice(onchange) {
+  const select = await databaseChoice(onchange);
+  for (const name of new Set([database(), ...[...select.options].slice(0, SEARCHED_DATABASES_MAX).map((option) => option.value)])) {
+    if ((await rowsIfKnown(HAS_CRON, { database: name })).length) return Object.assign(select, { value: name });
+  }
+  return select;
+}
+
+async function scheduledRuns(kinds, options) {
   return table((await rows(HAS_CRON, options)).length ? await rows(CRON_RUNS, options) : [], [
     ["Job", (row) => [h("b", {}, row.jobname ?? row.jobid), h("div", { class: "soft" }, row.schedule)]],
     ["Command", (row) => [row.command?.slice(0, 300), h("div", { class: "soft" }, row.return_message)]],
@@ -85,8 +95,8 @@ export function jobsPage(place) {
     card("Scheduled SQL", choice, runs), card("Events", "newest first", events));
   const kinds = { failed: "bad", unknown: "bad", interrupted: "warn", succeeded: "good", cancelled: "warn" };
   const showRuns = () => fill(runs, async () => {
-    if (!choice.hasChildNodes()) choice.replaceChildren(await databaseChoice(showRuns));
-    return scheduledRuns(kinds);
+    if (!choice.hasChildNodes()) choice.replaceChildren(await cronChoice(showRuns));
+    return scheduledRuns(kinds, { database: choice.firstChild.value });
   });
   return () => Promise.all([
     showRuns(),
