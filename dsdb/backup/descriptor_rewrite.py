@@ -30,7 +30,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.casts import CastDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
-from dsdb.sql.catalog.code.extensions import CRON_LAUNCHES, PG_CRON, ExtensionDescriptor
+from dsdb.sql.catalog.code.extensions import CRON_LAUNCHES, PG_CRON, ExtensionDescriptor, fixed_extension
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
@@ -63,8 +63,11 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.session.state.result import Notice
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 
+MARK = " (restoring)"
+"""Ends the name of a database until it is complete."""
 _PartT = TypeVar("_PartT", bound=Part)
 _OVERLOADED = (RoutineDescriptor, OperatorDescriptor)
 _replace = msgspec.structs.replace
@@ -124,7 +127,7 @@ class DescriptorRewrite:
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
         made: list[Part] = []
         for part in parts:
-            made.append(self._as_copy(self._paused(self._owned(new_ids.renumbered(self._with_labels(part))))))
+            made.append(self._paused(self._owned(new_ids.renumbered(self._with_labels(part)))))
             await turn()
         self.routines = [part for part in made if isinstance(part, RoutineDescriptor)]
         for part in self._with_free_names(_with_children(made)):
@@ -133,7 +136,7 @@ class DescriptorRewrite:
             else:
                 editor.put(part)
         if database is not None:
-            editor.replace_database(self._target, self._database(new_ids.renumbered(database)))
+            editor.replace_database(self._target, self._with_paused_jobs(self._database(new_ids.renumbered(database))))
         elif types:
             editor.replace_database(self._target, self._with_types(types))
             give_types([labels.type_id for labels in types], self._access.role.role_id, self._target, editor)
@@ -355,15 +358,15 @@ class DescriptorRewrite:
         self.notices.append(warning(f'the row TTL of table "{part.name}" is paused: ALTER TABLE … RESET (ttl_pause) resumes it'))
         return _replace(part, ttl=_replace(part.ttl, is_paused=True))
 
-    def _as_copy(self, part: Part) -> Part:
-        if not isinstance(part, ExtensionDescriptor) or part.name != PG_CRON.name:
-            return part
-        self.notices.append(warning(f"the jobs of pg_cron are paused: ALTER DATABASE … SET {CRON_LAUNCHES} = on resumes them"))
-        return _replace(part, is_copy=True)
+    def _with_paused_jobs(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
+        if fixed_extension(self._old, self._definitions.database.database_id, PG_CRON) is None:
+            return database
+        name = quoted_name(database.name.removesuffix(MARK))
+        self.notices.append(warning(f"the jobs of pg_cron are paused: ALTER DATABASE {name} SET {CRON_LAUNCHES} = on resumes them"))
+        return _replace(database, settings=tuple((dict(database.settings) | {CRON_LAUNCHES: "off"}).items()))
 
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         database = _replace(database, name=self._target.name, is_template=False, allows_connections=True, connections_max=-1)
-        database = _replace(database, settings=tuple([each for each in database.settings if each[0] != CRON_LAUNCHES]))
         role = self._access.role
         if role.is_superuser:
             return database

@@ -178,6 +178,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """Only in a backup of the cluster, which has no database and no tables itself."""
     rules: dict[int, StoredSettings] = {}
     """As in `SavedDuties`, for this database.  Backups of dsdb 0.4 and earlier have none here."""
+    behaviour: dict[str, float] | None = None
+    """Those of BEHAVIOUR_SETTINGS that were set for the cluster.  None in backups of dsdb 0.5 and earlier."""
 
     # Of an incremental backup:
     since: Timestamp = MIN_TIMESTAMP

@@ -26,7 +26,7 @@ import trio
 
 from dsdb.backup.chain import Chain, Link, Rows, at_moment, check_complete, rows_at
 from dsdb.backup.definitions import Definitions
-from dsdb.backup.descriptor_rewrite import DescriptorRewrite, warning
+from dsdb.backup.descriptor_rewrite import MARK, DescriptorRewrite, warning
 from dsdb.backup.internal_session import InternalSession
 from dsdb.backup.jobs import running
 from dsdb.backup.manifest import Manifest, TableFile
@@ -41,6 +41,7 @@ from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY, decode_settings, session_behaviour
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.placed_objects import placed_objects
 from dsdb.sql.catalog.released.later_characters import FIXED_TABLES_FORMAT, depends_on_letters, has_citext
@@ -78,8 +79,6 @@ from dsdb.sql.text.plurals import counted
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.load.range_settings import StoredSettings
 
-MARK = " (restoring)"
-"""Ends the name of a database until it is complete."""
 COPY_BYTES = 256 << 20
 """Files of a table with so many bytes together are loaded in one transaction."""
 _replace = msgspec.structs.replace
@@ -143,11 +142,21 @@ class Restore:
     async def run(self, chain: Sequence[Link], moment: Timestamp) -> None:
         """Restore a moment of the backups of a database.  Raises SqlErrors."""
         contents = await self.plan(chain, moment)
+        if contents.is_whole:
+            await self._warn_of_other_behaviour(chain[-1].saved.behaviour, contents.definitions.database)
         job = self._services.steering.begin_import(f"RESTORE of database {self.database} from {chain[0].folder.name}", "restore")
         job.total = contents.row_count
         async with running(job):
             await (self._restore_database if contents.is_whole else self._restore_tables)(contents, job)
         self._warn_of_missing_roles(contents)
+
+    async def _warn_of_other_behaviour(self, saved: Mapping[str, float] | None, database: DatabaseDescriptor) -> None:
+        present = decode_settings(*await self._services.begin().get([SETTINGS_KEY]))
+        if saved is None:
+            # Older releases behaved as PostgreSQL 15, and did not record their isolation mode.
+            saved = {name: value for name, value in present.items() if name != "postgres_version"}
+        old, new = session_behaviour(saved, database.settings), session_behaviour(present, database.settings)
+        self.notices += behaviour_warnings(f'database "{self.database}"', old, new, f"ALTER DATABASE {quoted_name(self.database)} SET")
 
     async def plan(self, chain: Sequence[Link], moment: Timestamp) -> Contents:
         """Return what to restore, after the checks that need no rows.  Raises SqlErrors."""
@@ -440,6 +449,15 @@ def index_writer(table: TableDescriptor, binder: StatementBinder) -> TableWriter
     """Return a writer of a table's rows and index entries.  Raises SqlErrors."""
     target = WriteTarget(table, binder.database.name)
     return TableWriter(table, [bind_index(index, target, binder) for index in table.indexes])
+
+
+def behaviour_warnings(subject: str, old: Mapping[str, str], new: Mapping[str, str], command: str) -> list[Notice]:
+    """Return a warning for each default of sessions that a restore changes.  command: sets one."""
+    return [
+        warning(f"{subject} had {name} {value}, and now has {new[name]}: {command} {name} = '{value}' changes it back")
+        for name, value in old.items()
+        if value != new[name]
+    ]
 
 
 def unfinished_warning(chain: Chain) -> list[Notice]:

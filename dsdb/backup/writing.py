@@ -43,6 +43,7 @@ from dsdb.env.control_groups import usable_cores
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.catalog.cluster_settings import BEHAVIOUR_SETTINGS, SETTINGS_KEY, decode_settings
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Owned
 from dsdb.sql.catalog.search_path import Names, schema_name
@@ -196,6 +197,7 @@ class Backup:
         if self._folder.key is None:
             self._schema = await self._schema_text(catalog, database, txn, None if is_whole else [table.path for table in saved])
         rules = await read_rules(txn, database.database_id)
+        settings = decode_settings(*await txn.get([SETTINGS_KEY]))
         return Manifest(
             database=name,
             timestamp=timestamp,
@@ -210,6 +212,7 @@ class Backup:
             },
             tables=tuple(saved),
             rules={number: each for number, each in rules.items() if is_whole or number in self._tables},
+            behaviour={name: settings[name] for name in BEHAVIOUR_SETTINGS if name in settings},
         )
 
     async def _schema_text(self, catalog: Catalog, database: DatabaseDescriptor, txn: Transaction, only: Sequence[str] | None) -> str:

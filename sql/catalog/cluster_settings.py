@@ -11,12 +11,12 @@ Not here: applying settings (`dsdb.node.cluster`), and session settings (`sessio
 
 import difflib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import Enum
 
 import msgspec
 
-from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
+from dsdb.sql.catalog.postgres_versions import POSTGRES_15, POSTGRES_VERSIONS
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
 from dsdb.sql.types.builtin.boolean import on_or_off
 from dsdb.storage import formats
@@ -279,11 +279,13 @@ CLUSTER_SETTINGS = {
             default=formats.CLUSTER,
             least=1,
             most=formats.CLUSTER,
-            description="The version that all nodes must know. It can only rise, as it does with the first schema change that needs it.",
+            description="The version that all nodes must know. It can only rise, as it does with the first statement that needs it.",
         ),
     )
 }
 """By name."""
+BEHAVIOUR_SETTINGS = ("postgres_version", "isolation_mode")
+"""Defaults of sessions on which the correctness of an application can depend."""
 
 
 def founding_rows(postgres_version: str | None) -> list[tuple[bytes, bytes]]:
@@ -291,6 +293,15 @@ def founding_rows(postgres_version: str | None) -> list[tuple[bytes, bytes]]:
     if postgres_version is None:
         return []
     return [(SETTINGS_KEY, msgspec.msgpack.encode({"postgres_version": CLUSTER_SETTINGS["postgres_version"].read(postgres_version)}))]
+
+
+def session_behaviour(of_cluster: Mapping[str, float], of_database: Iterable[tuple[str, str]] = ()) -> dict[str, str]:
+    """Return the values of BEHAVIOUR_SETTINGS with which sessions begin, unless their roles or clients choose others."""
+    values = {name: CLUSTER_SETTINGS[name].spelled(of_cluster[name]) for name in BEHAVIOUR_SETTINGS if name in of_cluster}
+    values |= dict(of_database)
+    version = POSTGRES_VERSIONS.get(values.get("postgres_version", ""), POSTGRES_15)
+    values = {**version.defaults, **values}
+    return {name: values.get(name, CLUSTER_SETTINGS[name].spelled(CLUSTER_SETTINGS[name].default)) for name in BEHAVIOUR_SETTINGS}
 
 
 def settings_since(names: Iterable[str]) -> int:
@@ -309,5 +320,7 @@ def cluster_setting(name: str) -> ClusterSetting:
     if found is None:
         close = difflib.get_close_matches(name.lower(), CLUSTER_SETTINGS, 1)
         hint = f'did you mean "{close[0]}"?' if close else f"There are {', '.join(sorted(CLUSTER_SETTINGS))}."
+        if "." in name:
+            hint = f"Use ALTER DATABASE ... SET {name}."
         raise UndefinedObjectError(f'there is no cluster setting "{name}"', hint=hint)
     return found

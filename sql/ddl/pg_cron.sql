@@ -45,12 +45,36 @@ BEGIN
         RETURN OLD;
     ELSIF NOT dsdb_is_schedule(NEW.schedule) THEN
         RAISE invalid_parameter_value USING MESSAGE = 'invalid schedule: ' || NEW.schedule,
-            HINT = 'Write it as in crontab, such as ''30 2 * * *'', or as ''1 second'' to ''59 seconds''.';
+            HINT = 'Write it as in crontab, such as ''30 2 * * *'', or as ''1 second'' to ''59 seconds''. A date that never comes is refused.';
     END IF;
     RETURN NEW;
 END $$;
 CREATE TRIGGER check_job BEFORE INSERT OR UPDATE OR DELETE ON cron.job FOR EACH ROW EXECUTE FUNCTION cron.check_job();
 ALTER TABLE cron.job ENABLE ALWAYS TRIGGER check_job;
+
+-- Jobs that bring their own ids come from a dump.  They must not write to its other tables before those have their rows and keys.
+CREATE FUNCTION cron.pause_after_load() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    last_taken bigint := 0;
+    setting text := format('ALTER DATABASE %I SET cron.launch_active_jobs', current_database());
+BEGIN
+    BEGIN
+        last_taken := currval('cron.jobid_seq');
+    EXCEPTION WHEN object_not_in_prerequisite_state THEN
+        NULL;
+    END;
+    IF EXISTS (SELECT FROM added WHERE jobid > last_taken) AND (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
+        EXECUTE setting || ' = off';
+    END IF;
+    -- The session still has the value with which it began.
+    IF NOT (SELECT split_part(entry, '=', 2) FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) entry
+        WHERE setrole = 0 AND datname = current_database() AND entry LIKE 'cron.launch_active_jobs=%')::boolean THEN
+        RAISE WARNING 'the jobs of pg_cron are paused: % = on resumes them', setting;
+    END IF;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER pause_after_load AFTER INSERT ON cron.job REFERENCING NEW TABLE AS added EXECUTE FUNCTION cron.pause_after_load();
+ALTER TABLE cron.job ENABLE ALWAYS TRIGGER pause_after_load;
 
 -- Until a cluster has roles, every user acts as root.  pg_roles shows such a user with the oid 9.
 CREATE FUNCTION cron.acting_role() RETURNS text LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$

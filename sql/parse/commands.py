@@ -186,7 +186,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "REINDEX": indexes.parse_reindex,
     "RELEASE": transactions.parse_release,
     "RESET": settings.parse_reset,
-    "RESET CLUSTER SETTING": lambda parser: cluster.SetClusterStatement(name=parser.word(), value=None),
+    "RESET CLUSTER SETTING": lambda parser: cluster.SetClusterStatement(name=cluster.take_setting_name(parser), value=None),
     "RESTORE": backups.parse_restore,
     "REVOKE": partial(grants.parse_grant, is_revoked=True),
     "SAVEPOINT": transactions.parse_savepoint,
@@ -197,7 +197,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "SHOW ALL CLUSTER SETTINGS": lambda _: cluster.ShowClusterStatement(),
     "SHOW BACKUP": partial(backups.parse_inspect_backup, verb="SHOW"),
     "SHOW BACKUPS IN": backups.parse_list_backups,
-    "SHOW CLUSTER SETTING": lambda parser: cluster.ShowClusterStatement(name=parser.word()),
+    "SHOW CLUSTER SETTING": lambda parser: cluster.ShowClusterStatement(name=cluster.take_setting_name(parser)),
     "SHOW CLUSTER SETTINGS": lambda _: cluster.ShowClusterStatement(),
     "SHOW SCHEDULES": lambda _: backups.ShowSchedulesStatement(),
     "START TRANSACTION": partial(transactions.parse_begin, tag="START TRANSACTION"),
@@ -263,7 +263,11 @@ def _refusals() -> Iterator[tuple[str, _Production]]:
     """Yield the heads of the statements that dsdb lacks."""
 
     def refuse(statement: str, parser: Parser) -> SimpleStatement:
-        hint = "Use SET CLUSTER SETTING, or ALTER DATABASE ... SET." if statement == "ALTER SYSTEM" else None
+        hint = (
+            "Use ALTER DATABASE ... SET, or SET CLUSTER SETTING for those of SHOW CLUSTER SETTINGS."
+            if statement == "ALTER SYSTEM"
+            else None
+        )
         raise FeatureNotSupportedError(f"{statement} is not supported", hint=hint, position=parser.tokens[0].start + 1)
 
     for head in _MISSING_STATEMENTS.split(", "):

@@ -1,5 +1,6 @@
 """pg_cron on three real nodes through psycopg, and in all kinds of copies of its database."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -33,18 +34,22 @@ def test_jobs_run_and_no_copy_repeats_them_in_the_original(cluster: ProcessClust
     run("defaultdb", "CREATE DATABASE cron_cloned TEMPLATE cron_first")
     run("defaultdb", "ALTER DATABASE cron_first SET cron.launch_active_jobs = on")
     run("defaultdb", f"BACKUP DATABASE cron_first INTO '{tmp_path}/backup'")
-    run("defaultdb", f"RESTORE DATABASE cron_first FROM '{tmp_path}/backup' INTO cron_restored")
     with dsdb.connect(f"dsdb://{server}/cron_first", autocommit=True) as connection:
         list(dump(connection, str(tmp_path / "dump"), "parquet"))
     with dsdb.connect(f"dsdb://{server}/cron_loaded", autocommit=True) as connection:
         list(load(connection, str(tmp_path / "dump")))
+        connection.execute(f"RESTORE DATABASE cron_first FROM '{tmp_path}/backup' INTO cron_restored")
+        connection.execute("SELECT cron.schedule('@yearly', 'SELECT 1')")
+        assert re.findall(r"paused: ALTER DATABASE (\w+) SET", str(connection.notices)) == ["cron_loaded", "cron_restored", "cron_loaded"]
     script = subprocess.check_output([programs / "pg_dump", f"postgresql://{server}/cron_first"])
     assert b"GRANT" not in script
     subprocess.check_output([programs / "psql", "-Xv", "ON_ERROR_STOP=1", f"postgresql://{server}/cron_piped"], input=script)
 
     refused = "SELECT 1 FROM cron.job_run_details WHERE return_message ~ 'has pg_cron itself'"
-    wait_until(lambda: run("cron_loaded", refused) and run("cron_piped", refused))
-    assert run("cron_cloned", refused) == run("cron_restored", refused) == []
+    assert [run(name, "SHOW cron.launch_active_jobs") for name in COPIES] == [[("off",)]] * len(COPIES)
+    run("defaultdb", "ALTER DATABASE cron_loaded SET cron.launch_active_jobs = on")
+    wait_until(lambda: run("cron_loaded", refused))
+    assert run("cron_piped", refused) == run("cron_cloned", refused) == run("cron_restored", refused) == []
     run("cron_restored", "DELETE FROM ticks; UPDATE cron.job SET database = current_database()")
     run("defaultdb", "ALTER DATABASE cron_restored SET cron.launch_active_jobs = true")
     wait_until(lambda: run("cron_restored", "TABLE ticks"))

@@ -50,6 +50,7 @@ async def test_commands_run_as_in_a_session_of_their_owner(host: Host) -> None:
     await run(host, "BEGIN; SELECT cron.schedule('1 second', 'SELECT 1'); SELECT pg_sleep(3); ROLLBACK", SessionState())
     await trio.sleep(8)
     assert await outcomes(host) == expected
+    assert host.parts.cron_jobs.runs_failed == 6
     assert await run(host, "SELECT v FROM t ORDER BY v") == [("ann",), ("kept",)]
     await run(host, "CREATE EXTENSION IF NOT EXISTS pg_cron; DROP EXTENSION pg_cron")
     await trio.sleep(3)
@@ -151,3 +152,34 @@ async def test_the_scheduler_does_not_touch_tables_that_have_taken_the_names_of_
     )
     with pytest.raises(SqlError, match="no longer has this extension"):
         await cron_tables.CronTables(host.parts.executor, "defaultdb", extension_id).active_jobs()
+
+
+@pytest.mark.long
+@on_one_node
+async def test_loaded_jobs_wait_until_a_superuser_resumes_them(host: Host) -> None:
+    with pytest.raises(SqlError) as missing:
+        await run(host, "SELECT cron.schedule('@daily', '')")
+    assert missing.value.hint == "Run CREATE EXTENSION pg_cron first."
+    await run(host, SETUP)
+    await run(host, "ALTER DATABASE defaultdb OWNER TO ann")
+    await trio.sleep(2)
+    load, stored = "INSERT INTO cron.job VALUES ({}, '{}', 'SELECT 1')", "SELECT unnest(setconfig) FROM pg_db_role_setting"
+    cases = [
+        ("ann", load.format(8, "@yearly"), []),
+        ("root", "INSERT INTO cron.job (schedule, command) SELECT '@yearly', '' FROM generate_series(1, 3)", []),
+        ("root", stored, []),
+        ("root", load.format(9, "1 second"), []),
+        ("root", "INSERT INTO cron.job_run_details (jobid, command, status) VALUES (7, 'unscheduled', 'running')", []),
+        ("ann", "ALTER DATABASE defaultdb RESET cron.launch_active_jobs", "42501"),
+        ("ann", "ALTER DATABASE defaultdb RESET ALL", []),
+        ("root", "SET cron.launch_active_jobs = on", "55P02"),
+        ("root", "ALTER ROLE ann SET cron.timezone = 'UTC'", "55P02"),
+        ("root", "SET CLUSTER SETTING cron.timezone = 'UTC'", "42704"),
+        ("root", stored, [("cron.launch_active_jobs=off",)]),
+    ]
+    assert [(text, found) for user, text, expected in cases if (found := await as_user(host, user, text)) != expected] == []
+    await trio.sleep(4)
+    assert await outcomes(host) == {"unscheduled": None}
+    await run(host, "ALTER DATABASE defaultdb SET cron.launch_active_jobs = on")
+    await trio.sleep(4.5)
+    assert await outcomes(host) == {"unscheduled": cron_tables.INTERRUPTED, "SELECT 1": "1 row"}

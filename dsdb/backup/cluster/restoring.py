@@ -17,15 +17,15 @@ import msgspec
 from dsdb.backup.chain import Link
 from dsdb.backup.cluster.contents import cluster_at, outdated_duties, read_database
 from dsdb.backup.cluster.duties import DutiesRestore
-from dsdb.backup.descriptor_rewrite import warning
+from dsdb.backup.descriptor_rewrite import MARK, warning
 from dsdb.backup.internal_session import InternalSession
 from dsdb.backup.jobs import running
 from dsdb.backup.new_ids import NewIds
-from dsdb.backup.restoring import MARK, Contents, Restore, is_empty
+from dsdb.backup.restoring import Contents, Restore, behaviour_warnings, is_empty
 from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY, settings_since
+from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY, decode_settings, session_behaviour, settings_since
 from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 from dsdb.sql.catalog.options.tablespaces import users_tablespaces
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID
@@ -65,6 +65,8 @@ class ClusterRestore:
         self._check_target(self._execution.catalog)
         cluster = cluster_at(chain, moment)
         duties = DutiesRestore(cluster.duties, self._services)
+        present = session_behaviour(decode_settings(*await self._services.begin().get([SETTINGS_KEY])))
+        self.notices += behaviour_warnings("this cluster", present, session_behaviour(cluster.settings), "SET CLUSTER SETTING")
         await self._number_roles(cluster.roles)
         for database in cluster.databases:
             restore = Restore(self._statement, self._execution, self._roles, cluster.duties.rules)

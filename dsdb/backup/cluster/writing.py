@@ -19,11 +19,11 @@ import msgspec
 from dsdb.backup.chain import Link, folder_name, read_chain
 from dsdb.backup.cluster.contents import cluster_of, read_database
 from dsdb.backup.cluster.duties import duties_between, read_duties
+from dsdb.backup.descriptor_rewrite import MARK
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.history import catalog_commits
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.manifest import MANIFEST, OF_DATABASE, UNFINISHED, Manifest, SavedCluster, SavedDatabase, time_text, write_manifest
-from dsdb.backup.restoring import MARK
 from dsdb.backup.threads import in_thread
 from dsdb.backup.writing import Backup, ParentBackup, other_cluster
 from dsdb.sql.catalog.catalog import Catalog

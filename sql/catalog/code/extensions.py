@@ -63,8 +63,6 @@ class ExtensionDescriptor(Member, frozen=True, kw_only=True):
     is_in_catalog: bool = False
     member_ids: tuple[int, ...] = ()
     """Its stored objects.  They are dropped with it, and dumps have only their rows and privileges."""
-    is_copy: bool = False
-    """Whether a restore or a copy of the database has made these."""
 
 
 class _Members(Protocol):
@@ -101,7 +99,7 @@ PG_CRON = Extension(
     ),
 )
 CRON_LAUNCHES, CRON_ZONE = "cron.launch_active_jobs", "cron.timezone"
-"""Its settings.  Only the values of the database count."""
+"""Its settings.  Only databases have them."""
 _ALL = (
     SYSTEM_EXTENSION,
     PG_CRON,

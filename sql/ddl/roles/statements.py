@@ -52,7 +52,7 @@ from dsdb.sql.parse.rights.roles import (
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.session.commands.settings import check_may_set
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.settings.values import check_not_raised
+from dsdb.sql.session.settings.values import DATABASE_SETTINGS, check_not_raised
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.session_state import SessionState, changeable_setting
 from dsdb.sql.types.times.time_format import parse_timestamp
@@ -153,7 +153,7 @@ class _RoleChange:
         if statement.name is None:
             assert statement.setting is not None, statement
             database = self._database(statement.database)
-            settings = self._with_setting(database.settings, statement.setting)
+            settings = self._with_setting(database.settings, statement.setting, is_for_database=True)
             Access(self._editor.catalog, self._session.current_user).check_owner(database)
             self._editor.replace_database(database, msgspec.structs.replace(database, settings=settings))
             return ()
@@ -202,19 +202,25 @@ class _RoleChange:
         self._editor.replace_role(role, msgspec.structs.replace(role, name=name))
         return ()
 
-    def _with_setting(self, settings: Sequence[tuple[str, str]], change: SetStatement) -> tuple[tuple[str, str], ...]:
+    def _with_setting(
+        self, settings: Sequence[tuple[str, str]], change: SetStatement, *, is_for_database: bool = False
+    ) -> tuple[tuple[str, str], ...]:
         """Return stored settings after SET or RESET.  Each new session checks whether its user may take a `role` among them."""
         name = without_prefix(change.name.lower())
+        # Otherwise the owner of a copy could resume the jobs of other roles.
+        reserved = DATABASE_SETTINGS if is_for_database and not self._present.is_superuser else ()
         if name == "all" and change.is_reset:
-            return ()
+            return tuple([each for each in settings if each[0] in reserved])
         kept, value = dict(settings), self._session.setting(name) if change.is_current else change.value
         if value is None:
+            if name in reserved:
+                check_may_set(name, self._present, is_for_database=True)
             kept.pop(name, None)
         elif name in ("session_authorization", "transaction_read_only", "dialect"):
             raise FeatureNotSupportedError(f'parameter "{name}" cannot be stored for new sessions')
         else:
             changeable_setting(name).checked(name, value)
-            check_may_set(name, self._present)
+            check_may_set(name, self._present, is_for_database=is_for_database)
             kept[name] = value
         return tuple(kept.items())
 

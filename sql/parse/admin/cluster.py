@@ -87,9 +87,17 @@ def parse_cancel(parser: Parser) -> CancelJobStatement | CancelSessionStatement:
     return CancelJobStatement(job_id=number) if kind == "JOB" else CancelSessionStatement(pid=number, is_ended=kind == "SESSION")
 
 
+def take_setting_name(parser: Parser) -> str:
+    """Take the name of a cluster setting.  None has a dot, but such a name is no syntax error."""
+    name = parser.word()
+    while parser.take("."):
+        name += f".{parser.word()}"
+    return name
+
+
 def parse_set_cluster(parser: Parser) -> SetClusterStatement:
     """Parse SET CLUSTER SETTING."""
-    name = parser.word()
+    name = take_setting_name(parser)
     parser.expect_one("=", "TO")
     return SetClusterStatement(name=name, value=None if parser.take("DEFAULT") else take_setting_value(parser))
 

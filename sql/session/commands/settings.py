@@ -23,11 +23,12 @@ from dsdb.sql.errors import (
     InvalidParameterError,
     NoActiveTransactionError,
     SqlError,
+    UnchangeableSettingError,
 )
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.settings.kinds import OWN_SETTING, SETTINGS
-from dsdb.sql.session.settings.values import SUPERUSER_SETTINGS, RoleIds, memory_limits
+from dsdb.sql.session.settings.values import DATABASE_SETTINGS, SUPERUSER_SETTINGS, RoleIds, memory_limits
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.encodings import converting_encoding
@@ -103,9 +104,13 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
         session.change_setting(name, value, is_local=is_local)
 
 
-def check_may_set(name: str, role: RoleDescriptor) -> None:
-    """Check that a role may give a setting a value, also for later sessions or for a function.  Raises InsufficientPrivilegeError."""
-    if name.lower() in SUPERUSER_SETTINGS and not role.is_superuser:
+def check_may_set(name: str, role: RoleDescriptor, *, is_for_database: bool = False) -> None:
+    """Check that a role may give a setting a value, also for later sessions or for a function.  Raises SqlErrors."""
+    if name.lower() not in SUPERUSER_SETTINGS:
+        return
+    if name.lower() in DATABASE_SETTINGS and not is_for_database:
+        raise UnchangeableSettingError(f'parameter "{name.lower()}" can only be set for a database', hint="Use ALTER DATABASE ... SET.")
+    if not role.is_superuser:
         raise InsufficientPrivilegeError(f'permission denied to set parameter "{name.lower()}"', hint="It takes a superuser.")
 
 

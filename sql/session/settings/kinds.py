@@ -234,7 +234,7 @@ SETTINGS: Mapping[str, Setting] = {
     "client_encoding": Setting("UTF8", "Encoding of text between client and node.", read=client_encoding),
     "client_min_messages": Setting("notice", "Least severity of messages to the client.", "enum", words=SEVERITIES),
     "createrole_self_grant": Setting("", "As 18, what the creator of a role gets on it: set, inherit.", read=_self_grant, is_newer=True),
-    "cron.launch_active_jobs": _bool("on", "Whether scheduled SQL runs. Set it for the database; a copy of one needs that."),
+    "cron.launch_active_jobs": _bool("on", "Whether scheduled SQL runs. Set it for the database."),
     "cron.timezone": Setting("GMT", "Time zone of the schedules of pg_cron. Set it for the database.", read=_zone_name),
     "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=read_date_style),
     "default_table_access_method": _only("heap", "How tables are stored."),

@@ -21,9 +21,9 @@ from dsdb.sql.types.encodings import ClientEncoding, converting_encoding
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
 
 REPLICATION_ROLE = "session_replication_role"
-SUPERUSER_SETTINGS = frozenset(
-    {REPLICATION_ROLE, "cron.launch_active_jobs", "cron.timezone", "log_min_duration_statement", "log_statement"}
-)
+DATABASE_SETTINGS = frozenset({"cron.launch_active_jobs", "cron.timezone"})
+"""Sessions only show these.  A superuser sets and resets them for a database."""
+SUPERUSER_SETTINGS = DATABASE_SETTINGS | {REPLICATION_ROLE, "log_min_duration_statement", "log_statement"}
 _NAMES = ("session_memory", "statement_memory")
 
 RowSettings: TypeAlias = tuple[Formats, ClientEncoding | None]

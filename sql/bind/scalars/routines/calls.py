@@ -25,7 +25,7 @@ from dsdb.sql.bind.scalars.routines.resolution import Candidate, call_text, choo
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.stored.reading import default_tree
 from dsdb.sql.bind.stored.routine_names import dotted_name, routine_id_of
-from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS, EXTENSION_OF_FUNCTION
+from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS, EXTENSION_OF_FUNCTION, PG_CRON
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
@@ -85,7 +85,8 @@ def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescri
     if names is None or _skips_search_path(node):
         return ()
     if len(parts) > 1 and not context.has_schema(parts[-2]):
-        raise InvalidSchemaNameError(f'schema "{parts[-2]}" does not exist', position=position_of(node.parent))
+        hint = f"Run CREATE EXTENSION {PG_CRON.name} first." if parts[-2] == PG_CRON.schema else None
+        raise InvalidSchemaNameError(f'schema "{parts[-2]}" does not exist', hint=hint, position=position_of(node.parent))
     return names.routines(parts)
 
 
