@@ -45,7 +45,7 @@ async def disturb(hosts: Hosts, fault: str, victim: Host, others: list[Host]) ->
         freezer().thaw(victim.task)
 
 
-def violations(fault: str, seed: int = 1, delay_s: float = 1.0) -> list[str]:
+def violations(fault: str, seed: int = 2, delay_s: float = 1.0) -> list[str]:
     """Return the invariants that a history breaks.  delay_s: from the time at which `once` is claimed to the fault."""
     found: list[str] = []
 
