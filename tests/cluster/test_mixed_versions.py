@@ -96,10 +96,12 @@ def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path:
             "GRANT MAINTAIN ON t TO PUBLIC",
             "ALTER DEFAULT PRIVILEGES GRANT MAINTAIN ON TABLES TO PUBLIC",
             "GRANT pg_maintain TO root",
+            "SET postgres_version = 18; GRANT ALL ON t TO PUBLIC",
+            "SET postgres_version = 18; CREATE TABLE u (a int CONSTRAINT given NOT NULL)",
         ):
             with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
                 run(new, text)
-        run(new, "SET postgres_version = 18; GRANT ALL ON t TO PUBLIC")
+        run(new, "GRANT ALL ON t TO PUBLIC")
         run(new, """CREATE VIEW v AS SELECT to_timestamp('2020 of +01', 'YYYY "of" TZH')""")
         old.terminate()
 
