@@ -93,7 +93,11 @@ try:
 
     @step
     def archived():
-        call(F + "/flag0", method="DELETE"), call("admin/archive/flag0", method="DELETE")
+        call(F + "/flag0", method="DELETE")
+        # Unleash records this stage in the background, and its process ends if the flag is deleted meanwhile.
+        while "archived" not in [each["stage"] for each in call(F + "/flag0/lifecycle")]:
+            time.sleep(0.5)
+        call("admin/archive/flag0", method="DELETE")
         assert call("admin/search/features")["total"] == 4
 finally:
     server.kill()
