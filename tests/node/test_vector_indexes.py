@@ -76,6 +76,24 @@ def test_each_node_finds_the_rows_of_each_moment(nodes: Nodes) -> None:
         assert writer.execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == []
 
 
+def test_each_node_finds_the_nearest_bits(nodes: Nodes) -> None:
+    keys = ("b", "public.binary_quantize(v)::bit(6)")
+    with connect(nodes, 0) as writer:
+        writer.execute("CREATE EXTENSION IF NOT EXISTS vector")
+        writer.execute("CREATE TABLE signs (id INT PRIMARY KEY, v halfvec, b BIT(6) GENERATED ALWAYS AS (binary_quantize(v)) STORED)")
+        for key in keys:
+            writer.execute(f"CREATE INDEX ON signs USING hnsw (({key}) bit_hamming_ops)")
+        values = ", ".join([f"({number}, '{text(point)}')" for number, point in enumerate(POINTS)])
+        writer.execute(f"INSERT INTO signs (id, v) VALUES (-1, NULL), {values}")
+    for at, query in enumerate(POINTS[:3]):
+        distances = np.not_equal(np.sign(POINTS), np.sign(query)).sum(axis=1)
+        with connect(nodes, at) as reader:
+            for key in keys:
+                statement = f"SELECT id FROM signs ORDER BY {key} <~> binary_quantize(?::vector) LIMIT 12"
+                assert "Order By" in str(reader.execute(f"EXPLAIN {statement}", [text(query)]).fetchall())
+                assert [distances[number] for (number,) in reader.execute(statement, [text(query)]).fetchall()] == sorted(distances)[:12]
+
+
 def test_two_transactions_cannot_both_miss_the_row_of_the_other(nodes: Nodes) -> None:
     far = np.full(6, 50, np.float32)
     with connect(nodes, 0) as one, connect(nodes, 1) as other:

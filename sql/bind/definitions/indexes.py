@@ -166,13 +166,16 @@ def checked_index(statement: CreateIndexStatement) -> CreateIndex:
 
 
 def _check_cast(key: exp.Expr, table: TableDescriptor, method: str) -> None:
-    """Refuse an expression in a vector index, unless it only casts a column."""
+    """Refuse an expression in a vector index, unless it only casts a column, or its `binary_quantize`."""
     operand = key.this.unnest() if isinstance(key, exp.Cast) else None
+    call = operand.expression if isinstance(operand, exp.Dot) else operand
+    if isinstance(call, exp.Anonymous) and call.name.lower() == "binary_quantize" and len(call.expressions) == 1:
+        operand = call.expressions[0].unnest()
     column = table.column(operand.name) if isinstance(operand, exp.Column) else None
     if column is None or not holds_vectors(column.type):
         raise FeatureNotSupportedError(
             f'access method "{method}" supports no expression but the cast of a column of vectors, real[] or double precision[]',
-            hint="Index a generated column that has the expression.",
+            hint="Index binary_quantize(column)::bit(n), or a generated column that has the expression.",
         )
 
 

@@ -158,7 +158,7 @@ _ALL = (
             halfvec_negative_inner_product""",
         operators="<#> <=> <+> <~> <%>",
         operator_classes="""
-            vector_ops halfvec_ops
+            vector_ops halfvec_ops bit_hamming_ops
             vector_l2_ops vector_ip_ops vector_cosine_ops vector_l1_ops halfvec_l2_ops halfvec_ip_ops halfvec_cosine_ops halfvec_l1_ops""",
     ),
     Extension(

@@ -206,6 +206,8 @@ _CLASSES = """
     13321 ivfflat halfvec_l2_ops 13102 f
     13322 ivfflat halfvec_ip_ops 13102 f
     13323 ivfflat halfvec_cosine_ops 13102 f
+    13324 hnsw bit_hamming_ops 1560 f
+    13325 ivfflat bit_hamming_ops 1560 f
 """
 OPERATOR_CLASSES = {
     (method, name): OperatorClass(int(oid), method, name, int(type_oid), is_default == "t")

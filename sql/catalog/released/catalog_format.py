@@ -106,6 +106,8 @@ def _since(value: msgspec.Struct) -> int:
             return NEWER_RIGHTS_SINCE
         case Collation() if value.name in BUILTIN_LOCALES:
             return 6
+        case IndexDescriptor() if "bit_hamming_ops" in value.operator_classes:
+            return 6
         case IndexDescriptor():
             return max(ACCESS_METHODS[value.method].since if value.method else 1, value.filled_in_format)
         case TableDescriptor():

@@ -105,19 +105,27 @@ class _NearestScan:
             nearest = msgspec.structs.replace(nearest, count=growth * nearest.count)
 
     def _nearest(self, query: Datum, count: int, run: Run) -> Nearest:
-        order, stored = self._order, vector_type(self._columns[self._position].type)
-        compared = vector_type(order.query.type)
-        assert compared is not None, "an operand of a distance"
-        items = np.frombuffer(query if isinstance(query, bytes) else b"", f"<{compared.letter}")
+        order, compared = self._order, vector_type(self._order.query.type)
+        if compared is None:
+            items = np.frombuffer(query.encode() if isinstance(query, str) else b"", "u1") - ord("0")
+        else:
+            items = np.frombuffer(query if isinstance(query, bytes) else b"", f"<{compared.letter}")
         return Nearest(
             position=self._position,
-            item_type=f"<{stored.letter}" if stored else f"<f{self._schema.field(self._position).type.value_type.byte_width}",
+            item_type=self._item_type(),
             metric=order.metric,
             # The sort raises the error about other dimensions, if there is a row.
             query=items.astype("<f4").tobytes() if len(items) == order.dimensions else b"",
             count=count,
             margin=_margin(order, run.execution.session.settings),
         )
+
+    def _item_type(self) -> str:
+        """Return `Nearest.item_type`."""
+        type_ = self._columns[self._position].type
+        if stored := vector_type(type_):
+            return f"<{stored.letter}"
+        return "u1" if type_.element is None else f"<f{self._schema.field(self._position).type.value_type.byte_width}"
 
     async def _search(self, scan: TableScan, run: Run) -> tuple[list[pa.RecordBatch], Distances]:
         """Return rows among which the nearest are, and their distances.  Many rows wait in a file."""

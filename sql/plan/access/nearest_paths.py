@@ -2,6 +2,7 @@
 
     ORDER BY embedding <=> $1 LIMIT 10               index (embedding vector_cosine_ops)
     ORDER BY embedding::halfvec(3) <-> $1 LIMIT 10   index ((embedding::halfvec(3)) halfvec_l2_ops)      it searches the column itself
+    ORDER BY binary_quantize(embedding)::bit(3) <~> $1 LIMIT 10      an index of that expression does so too
 
 Invariants:
 - Only an order that `as_approximate` has marked is given by such an index, because it may miss rows that are nearer.
@@ -20,6 +21,7 @@ from dsdb.sql.ir.rewriting import column_names, nodes_in
 from dsdb.sql.ir.scalars import Cast, ColumnRef, Scalar, SortKey, call_of
 from dsdb.sql.plan.access.index_paths import bound_index
 from dsdb.sql.types.builtin.vectors import vector_type
+from dsdb.sql.types.sql_type import BIT
 from dsdb.storage.columnar.nearest.request import Metric
 
 
@@ -72,7 +74,8 @@ def nearest_order(
             if bound is None or position is None or not names.isdisjoint(source.positions) or any(map(is_volatile, nodes_in(query))):
                 continue
             is_column = isinstance(indexed, ColumnRef) and table.columns[position].column_id == index.columns[0].column_id
-            if (is_same(bound.keys[0], indexed) if bound.keys else is_column) and vector_type(query.type):
+            is_comparable = vector_type(query.type) is not None or metric_of(index) is Metric.HAMMING
+            if (is_same(bound.keys[0], indexed) if bound.keys else is_column) and is_comparable:
                 return NearestOrder(
                     index=index,
                     metric=metric_of(index),
@@ -86,8 +89,9 @@ def nearest_order(
 
 
 def _position(node: Scalar, source: BaseSource) -> int | None:
-    """Return the position of the column that an operand is, or casts; None for other operands."""
-    while isinstance(node, Cast):
+    """Return the position of the column that an operand is, casts or quantizes; None for other operands."""
+    while isinstance(node, Cast) or (call_of(node) or "").startswith("binary_quantize("):
         node = node.operands[0]
     position = source.positions.get(node.name) if isinstance(node, ColumnRef) else None
-    return position if position is not None and holds_vectors(source.table.columns[position].type) else None
+    type_ = None if position is None else source.table.columns[position].type
+    return position if type_ is not None and (holds_vectors(type_) or type_.name is BIT.name) else None

@@ -3,6 +3,7 @@
     L2, COSINE       half the square of the Euclidean distance; for COSINE between unit vectors
     INNER_PRODUCT    the negative product
     L1               the sum of the differences
+    HAMMING          half the number of differing bits, which is L2 between vectors of 0 and 1
 
 Invariants:
 - Each row gets a finite number.  Rows come in SQL's order: infinite distances, then NaN, then rows without a vector of the query's length.
@@ -51,12 +52,29 @@ class Vectors:
         """Return a new matrix of those rows that have such a value, and which these are."""
         starts, width = self._offsets[rows], self.dimensions * self._item.itemsize
         has_value = self._offsets[1:][rows] - starts == (width or -1)
-        starts = starts[has_value]
+        return self._items(starts[has_value], width), has_value
+
+    def _items(self, starts: npt.NDArray[np.integer], width: int) -> Floats:
+        """Return a new matrix of the items in `width` bytes from each of some offsets."""
         if not len(starts):
-            return np.zeros((0, self.dimensions), np.float32), has_value
+            return np.zeros((0, self.dimensions), np.float32)
         # A row for each byte at which a value could begin.  So NULLs and values of other lengths may lie in between.
         windows = np.ndarray((self._data.size - width + 1, width), np.uint8, self._data, strides=(1, 1))
-        return windows[starts].view(self._item).astype(np.float32, copy=False), has_value
+        return windows[starts].view(self._item).astype(np.float32, copy=False)
+
+
+class _Bits(Vectors):
+    """Bit strings, or the signs of vectors, as 0 and 1.  Values of other lengths are cut or padded, as by a cast to `bit(n)`."""
+
+    def at(self, rows: Positions) -> tuple[Floats, npt.NDArray[np.bool_]]:
+        starts, item_bytes = self._offsets[rows], self._item.itemsize
+        counts = np.minimum((self._offsets[1:][rows] - starts) // item_bytes, self.dimensions)
+        has_value = counts > 0
+        starts, counts = starts[has_value], counts[has_value]
+        bits, zero = np.zeros((len(starts), self.dimensions), np.float32), 0 if self._item.kind == "f" else ord("0")
+        for count in sorted(set(counts.tolist())):
+            bits[counts == count, :count] = self._items(starts[counts == count], count * item_bytes) > zero
+        return bits, has_value
 
 
 def normalised(matrix: Floats) -> Floats:
@@ -77,7 +95,7 @@ class Query:
 
     def vectors(self, array: pa.Array) -> Vectors:
         """Return the vectors of a column."""
-        return Vectors(array, self._item_type, len(self.vector))
+        return (_Bits if self.metric is Metric.HAMMING else Vectors)(array, self._item_type, len(self.vector))
 
     @np.errstate(all="ignore")
     def distances(self, parts: Sequence[tuple[Vectors, Positions]]) -> Distances:

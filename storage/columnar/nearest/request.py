@@ -15,13 +15,15 @@ class Metric(enum.Enum):
     INNER_PRODUCT = "<#>"
     COSINE = "<=>"
     L1 = "<+>"
+    HAMMING = "<~>"
+    """Between bits.  Those of a vector say which of its items are positive.  Since cluster version 6."""
 
 
 class Nearest(msgspec.Struct, frozen=True, kw_only=True):
     """Lets a scan leave out all rows but the `count` nearest.  Rows without a distance are the farthest."""
 
     position: int
-    """Of the vectors among the scan's columns: bytes, or an array of floats."""
+    """Of the vectors among the scan's columns: bytes, an array of floats, or the digits of a bit string."""
     item_type: str
     """Of the numbers in that column, as NumPy names it."""
     metric: Metric

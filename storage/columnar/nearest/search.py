@@ -42,6 +42,8 @@ STEP_ROWS = 4096
 """Rows that are compared, or kept, before a step ends."""
 ESTIMATED_ROWS = 32
 """Estimating so many rows costs as much as comparing one."""
+ESTIMATED_DIMENSIONS_MAX = 4096
+"""The hyperplanes for longer bit strings would take too much memory and time."""
 DELTA_BYTES = 2 << 20
 """Vectors that are read from the delta at once."""
 SLICED_ROWS_MAX = 8
@@ -87,7 +89,7 @@ class Search:
     def __init__(self, nearest: Nearest) -> None:
         self.nearest = nearest
         self.query = Query(nearest)
-        can_estimate = nearest.metric is not Metric.L1 and bool(nearest.query)
+        can_estimate = nearest.metric is not Metric.L1 and 0 < len(self.query.vector) <= ESTIMATED_DIMENSIONS_MAX
         self.estimator = Estimator(self.query, nearest.margin) if can_estimate and nearest.margin is not None else None
         self.radius = np.inf
         self._best: Distances = np.zeros(0)

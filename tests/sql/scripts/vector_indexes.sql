@@ -445,15 +445,15 @@ CREATE INDEX ON wide USING hnsw (v vector_l2_ops) WITH (lists = 1);
 ---
 22023 unrecognized parameter "lists"
 
-CREATE INDEX ON wide USING hnsw (b bit_hamming_ops);
+CREATE INDEX ON wide USING hnsw (b bit_jaccard_ops);
 ---
-0A000 operator class "bit_hamming_ops" is not supported
+0A000 operator class "bit_jaccard_ops" is not supported
 hint: Index the vectors themselves.
 
 CREATE INDEX ON wide USING hnsw ((subvector(w, 1, 2)::vector(2)) vector_l2_ops);
 ---
 0A000 access method "hnsw" supports no expression but the cast of a column of vectors, real[] or double precision[]
-hint: Index a generated column that has the expression.
+hint: Index binary_quantize(column)::bit(n), or a generated column that has the expression.
 
 SET hnsw.ef_search = 1001;
 ---

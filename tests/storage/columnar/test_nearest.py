@@ -93,10 +93,18 @@ def points(shape: str) -> np.ndarray:
 def test_it_finds_most_of_the_nearest_rows(shape: str) -> None:
     rows, queries = np.split(points(shape), [ROWS])
     table = Table(rows)
-    for metric in [each for each in Metric if (shape, each) != ("plane", Metric.COSINE)]:  # these differ only by rounding
+    for metric in [each for each in DISTANCES if (shape, each) != ("plane", Metric.COSINE)]:  # these differ only by rounding
         found = [(table.nearest(query, metric), np.argsort(DISTANCES[metric](rows, query))[:10]) for query in queries]
         assert all(len(numbers) >= 10 for numbers, _ in found)
         assert np.mean([np.isin(nearest, numbers) for numbers, nearest in found]) >= 0.95, metric
+
+
+@pytest.mark.parametrize("bits", [40, 48, 60])
+def test_it_finds_most_of_the_rows_with_the_nearest_signs(bits: int) -> None:
+    rows = points("noise")
+    table, signs = Table([*rows[:ROWS], None]), np.pad(rows > 0, ((0, 0), (0, 12)))[:, :bits]
+    found = [(table.nearest(query, Metric.HAMMING), (signs[:ROWS] != query).sum(axis=1)) for query in signs[ROWS:]]
+    assert np.mean([np.sort(distances[numbers])[:10] <= np.sort(distances)[9] for numbers, distances in found]) >= 0.95
 
 
 def test_it_compares_few_rows(monkeypatch: pytest.MonkeyPatch) -> None:
