@@ -27,6 +27,10 @@ class SessionSettings(Protocol):
         """Whether the system column xmin has the type xid."""
 
     @property
+    def is_postgres_mode(self) -> bool:
+        """Whether isolation levels mean what they do in PostgreSQL."""
+
+    @property
     def postgres(self) -> PostgresVersion:
         """The version of PostgreSQL that the session sees."""
 

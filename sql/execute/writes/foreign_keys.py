@@ -209,7 +209,7 @@ def _through_root(reference: Reference, catalog: Catalog) -> list[tuple[bool, Fo
 
     Such an action may move rows to other partitions, or there are statement triggers: only those of the partitioned table fire.
     """
-    key, found = reference.foreign_key, []
+    key, found = reference.foreign_key, list[tuple[bool, ForeignKeyAction]]()
     triggers = (*reference.child.triggers, *_declared(reference, catalog)[0].triggers)
     for is_deleted, action in ((True, key.on_delete), (False, key.on_update)):
         if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
