@@ -17,6 +17,7 @@ time of one of the smallest.
 """
 
 import asyncio
+import os
 import statistics
 import subprocess
 import tempfile
@@ -203,15 +204,16 @@ def measure(urls: Mapping[str, str], pids: Sequence[int], tables: int, parts: Se
     "--only", type=click.Choice(list(PARTS)), multiple=True, help="Only this part, after `create` if it needs that; may be repeated."
 )
 @click.option("--against", metavar="COMMIT", help="Also compare with the nodes of another commit.")
+@click.option("--postgres-18", "newer", type=click.Path(exists=True, path_type=Path), help="Run as 18, with the programs in this folder.")
 @click.option("--no-postgres", is_flag=True, help="Leave out PostgreSQL.")
-def main(tables: tuple[int, ...], only: tuple[str, ...], against: str | None, no_postgres: bool) -> None:
+def main(tables: tuple[int, ...], only: tuple[str, ...], against: str | None, newer: Path | None, no_postgres: bool) -> None:
     """Measure migrations and the tools that read a schema.  A run with only `--tables 100` keeps its figures."""
     end_servers_on_sigterm()
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
         directory.chmod(0o755)  # PostgreSQL runs as another user
         clusters = [DsdbSide(directory, kv_rows=0, wide_rows=0, commit=commit) for commit in dict.fromkeys([None, against])]
-        peers = [] if no_postgres else [PostgresSide(directory, kv_rows=0, wide_rows=0)]
+        peers = [] if no_postgres else [PostgresSide(directory, kv_rows=0, wide_rows=0, programs=newer)]
         sides: list[DsdbSide | PostgresSide] = [*peers, *clusters]
         for side in sides:
             stack.callback(side.close)
@@ -220,12 +222,15 @@ def main(tables: tuple[int, ...], only: tuple[str, ...], against: str | None, no
             except SideMissing as error:
                 raise click.ClickException(str(error)) from error
         urls = {peer.name: peer.address for peer in peers} | {cluster.name: _far_url(cluster) for cluster in clusters}
+        if newer is not None:
+            os.environ["PATH"] = f"{newer}{os.pathsep}{os.environ['PATH']}"
+            _timed(urls[OURS], ["SET CLUSTER SETTING postgres_version = '18'"])
         smallest: dict[str, Measured] = {}
         for count in sorted(set(tables)):
             for found in measure(urls, clusters[0].servers(), count, only or list(PARTS)):
                 name, value, compared = found.figure(smallest.setdefault(found.part, found))
                 click.echo(f"{name}: {value}; {compared}; the nodes' processor time: {found.processor_s:.2f} s")
-                if tables == SIZES[:1] and not only and not no_postgres:
+                if tables == SIZES[:1] and not only and not no_postgres and newer is None:
                     keep(name, value, compared)
 
 

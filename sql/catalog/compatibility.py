@@ -92,6 +92,8 @@ def _columns_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
     before = {column.column_id: column for column in old.columns}
     for column in new.columns:
         known = before.get(column.column_id)
+        if known is column:
+            continue
         if known is None:
             # Older statements neither read nor keep its values, so no statement may set them yet.
             if not column.hidden:

@@ -95,6 +95,13 @@ def with_parts(place: Place, desc: TableDescriptor | SequenceDescriptor, kinds: 
     return [relation_object(place, desc), *parts]
 
 
+def has_kinds(desc: TableDescriptor | SequenceDescriptor, kinds: _Kinds) -> bool:
+    """Tell whether a relation or one of its parts is of one of some kinds."""
+    if isinstance(desc, SequenceDescriptor):
+        return SequenceObject in kinds
+    return Table in kinds or any(list(kind.parts_of(desc)) for kind in _PART_KINDS if kind in kinds)
+
+
 class ObjectGraph:
     """The objects of a database, and their dependencies."""
 

@@ -55,7 +55,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import (
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_by_oid, virtual_schema
 from dsdb.sql.ddl.core.objects import CatalogObject, MemberObject, Place
 from dsdb.sql.ddl.extensions import InstalledExtension, extensions_used_by
-from dsdb.sql.ddl.graph import KINDS, NON_RELATION_KINDS, with_parts
+from dsdb.sql.ddl.graph import KINDS, NON_RELATION_KINDS, has_kinds, with_parts
 from dsdb.sql.ddl.schemas import PublicSchema, Schema
 from dsdb.sql.ddl.tables.objects import relation_object, tables_of
 from dsdb.sql.ddl.types.domains import DomainConstraint
@@ -173,7 +173,7 @@ class CatalogView:
         for kind in NON_RELATION_KINDS if self.lists_non_relations else ():
             yield from kind.every(self.place) if kind in kinds else ()
         for relation in self.relations():
-            if isinstance(relation, SequenceDescriptor) or not is_virtual(relation):
+            if (isinstance(relation, SequenceDescriptor) or not is_virtual(relation)) and has_kinds(relation, kinds):
                 yield from [each for each in with_parts(self.place, relation, kinds) if type(each) in kinds]
 
     def tablespace_oid(self, held: DatabaseDescriptor | TableDescriptor | IndexDescriptor) -> int:
@@ -423,6 +423,7 @@ class CatalogView:
             found = self.catalog.table_by_id(table_id)
             if found is not None and found.database_id == self.database_id:
                 yield found
+                return
 
 
 def relation_oid(relation: Relation) -> int:

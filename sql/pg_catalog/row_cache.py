@@ -180,7 +180,8 @@ class CachedTable:
             self._is_volatile = True
         else:
             self._keep(oid, self._context() if view.uses_session else None, part)
-        yield
+        if more:
+            yield
         return part
 
     def _context(self) -> object:

@@ -87,7 +87,7 @@ class VirtualTable:
         return self._all
 
     def _completed(self, rows: Sequence[Row], wanted: Collection[int]) -> Sequence[Row]:
-        return with_live_columns(self._view, self._table, rows, wanted) if self._schema == PG_CATALOG else rows
+        return with_live_columns(self._view, self._table, rows, wanted) if rows and self._schema == PG_CATALOG else rows
 
     @cached_property
     def _view(self) -> CatalogView:

@@ -48,7 +48,7 @@ def description_rows(view: CatalogView) -> Rows:
         for number, column in enumerate([column for column in table.columns if not column.hidden], start=1):
             if column.comment is not None:
                 yield from row(oid, PG_CLASS, number, column.comment)
-        for part, each in row_constraint_oids(table):
+        for part, each in row_constraint_oids(table) if table.row_constraints else ():
             yield from row(part, PG_CONSTRAINT, 0, each.comment)
     for not_null in listed_not_nulls(view):
         yield from row(not_null.oid, PG_CONSTRAINT, 0, not_null.comment)

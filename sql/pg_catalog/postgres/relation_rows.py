@@ -2,7 +2,6 @@
 
 from itertools import repeat
 
-from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.bind.definitions.used_columns import columns_in_order
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
@@ -149,6 +148,7 @@ def persistence(view: CatalogView, relation: TableDescriptor | SequenceDescripto
 
 def attribute_rows(view: CatalogView) -> Rows:
     """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
+    by_type: dict[SqlType, Fields] = {}
     for relation in view.relations():
         is_sequence = isinstance(relation, SequenceDescriptor)
         table = sequence_table(relation) if isinstance(relation, SequenceDescriptor) else relation
@@ -159,12 +159,13 @@ def attribute_rows(view: CatalogView) -> Rows:
                 "attnum": number,
                 "attstattarget": view.statistics_target(column.statistics_target),
             }
-            own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id)
             own["attnotnull"] = is_sequence or (column.is_required and not is_shown_as_check(view, column))
+            own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id) if table.grants else None
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
             own |= {"attgenerated": "v"} if column.is_virtual and not _is_older_dump(view) else {}
             own |= inheritance_of(view, table, column) if table.inherits_from else {}
-            yield _type_columns(column.type) | _attribute(column) | own
+            of_type = by_type.get(column.type) or by_type.setdefault(column.type, _type_columns(column.type))
+            yield {**of_type, **_attribute(column), **own}
     for composite in composites(view):
         for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
             own = {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
@@ -219,8 +220,8 @@ def _type_columns(type_: SqlType) -> Fields:
 
 def default_rows(view: CatalogView) -> Rows:
     """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
-    display = cached_display(view)
-    for table in view.tables():
+    for table in [each for each in view.tables() if not is_virtual(each)]:
+        display = cached_display(view)
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             text = display.default(column, table) if column.identity is None or column.identity.is_default else None
             if column.generated is not None:
@@ -232,10 +233,10 @@ def default_rows(view: CatalogView) -> Rows:
 def index_rows(view: CatalogView) -> Rows:
     """Yield pg_index."""
     for each in view.indexes():
-        yield _index(each, view.display())
+        yield _index(each, view)
 
 
-def _index(found: Index, display: Display) -> Fields:
+def _index(found: Index, view: CatalogView) -> Fields:
     index, numbers = found.index, attribute_numbers(found.table)
     keys = [part.column_id for part in index.columns]
     types = {column.column_id: column.type for column in found.table.columns} | {each.column_id: each.type for each in index.expressions}
@@ -258,8 +259,8 @@ def _index(found: Index, display: Display) -> Fields:
         "indcollation": tuple([_key_collation(types[column_id], name) for column_id, name in zip(keys, index.collations or repeat(""))]),
         "indclass": class_oids(found.table, index),
         "indoption": tuple([part.descending + 2 * (part.descending != (at in index.other_nulls)) for at, part in enumerate(index.columns)]),
-        "indexprs": ", ".join([display.expression(each.text, found.table) for each in index.expressions]) or None,
-        "indpred": None if index.predicate is None else display.expression(index.predicate, found.table),
+        "indexprs": ", ".join([view.display().expression(each.text, found.table) for each in index.expressions]) or None,
+        "indpred": None if index.predicate is None else view.display().expression(index.predicate, found.table),
     }
 
 

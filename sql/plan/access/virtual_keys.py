@@ -76,7 +76,10 @@ class Lookup(NamedTuple):
                     return None
             return found if len(found) < 2 else list(dict.fromkeys(found))
 
-        return pairs
+        if not self.is_exact or [key.form for key in self.keys] != [Form.VALUE]:
+            return pairs
+        [(at, only, _)] = keys
+        return lambda parameters: [] if (value := only((), parameters)) is None else [(at, value)]
 
 
 def lookup_of(condition: Scalar, columns: Mapping[str, int], rank: Callable[[Lookup], float]) -> Lookup | None:
