@@ -224,7 +224,7 @@ def main(tables: tuple[int, ...], only: tuple[str, ...], against: str | None, ne
         urls = {peer.name: peer.address for peer in peers} | {cluster.name: _far_url(cluster) for cluster in clusters}
         if newer is not None:
             os.environ["PATH"] = f"{newer}{os.pathsep}{os.environ['PATH']}"
-            _timed(urls[OURS], ["SET CLUSTER SETTING postgres_version = '18'"])
+            _timed(urls[OURS], ["SET CLUSTER SETTING postgres_version = 18"])
         smallest: dict[str, Measured] = {}
         for count in sorted(set(tables)):
             for found in measure(urls, clusters[0].servers(), count, only or list(PARTS)):
