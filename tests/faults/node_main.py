@@ -9,6 +9,7 @@ All other code is that of the product.
 import os
 import random
 import signal
+import threading
 from pathlib import Path
 
 import msgspec
@@ -26,6 +27,7 @@ NOTE = "synced"
 HURTS = "hurts"
 _NOTE_BYTES = 64
 PAGE_BYTES = 4096
+_SYNCING = threading.Lock()
 
 
 class Hurts(msgspec.Struct):
@@ -74,12 +76,19 @@ class NotingEngine(RocksEngine):
         super().write(batch)
 
     def sync(self) -> None:
-        # Take the size before the sync, because the sync does not cover later writes.
-        wal = newest_wal(self.directory)
-        size = wal.stat().st_size
-        super().sync()
-        # Write a single page, so that a kill leaves either the old note or the new one.
-        os.pwrite(self.note, f"{wal.name} {size}".ljust(_NOTE_BYTES).encode(), 0)
+        # The store's own note must never be ahead of ours.  Else a test removes synced writes, and the store rightly reports damage.
+        with _SYNCING:
+            # Take these before the sync, because the sync does not cover later writes.
+            covered, wal = self._open_database().latest_sequence_number(), newest_wal(self.directory)
+            size, own_note, sequences = wal.stat().st_size, self._synced, []
+            own_note.write = sequences.append
+            try:
+                super().sync()
+            finally:
+                del own_note.write
+            # Write a single page, so that a kill leaves either the old note or the new one.
+            os.pwrite(self.note, f"{wal.name} {size}".ljust(_NOTE_BYTES).encode(), 0)
+            own_note.write(min(covered, *sequences))
 
 
 def hurt(store: Path, wrong: Hurts) -> None:

@@ -118,6 +118,8 @@ class Soak(Chaos):
             wait_until(lambda count=count: len(self.work.acknowledged) > count + 5, f"commits after the fault '{kind}'")
             if ended := [node.node_id for node in self.nodes if not node.is_running]:
                 raise RuntimeError(f"nodes {ended} have ended by themselves")
+            if damaged := [str(path) for node in self.nodes for path in node.store.glob("damaged-*")]:
+                raise RuntimeError(f"a node has found its store damaged: {damaged}")
         time.sleep(max(until - time.monotonic(), 0))
 
     def _acts(self) -> dict[str, Callable[[Sequence[int], float], None]]:
