@@ -93,6 +93,7 @@ def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path:
             "CREATE VIEW v AS SELECT ARRAY[1] + 2 AS items",
             "CREATE VIEW v AS SELECT to_timestamp('2020 EST', 'YYYY TZ')",
             "CREATE TABLE u (a text CHECK (to_number(a, 'rn') > 0))",
+            "CREATE TABLE u (a text CHECK (a !~ '[[.space.]]'))",
             "GRANT MAINTAIN ON t TO PUBLIC",
             "ALTER DEFAULT PRIVILEGES GRANT MAINTAIN ON TABLES TO PUBLIC",
             "GRANT pg_maintain TO root",

@@ -37,6 +37,8 @@ from dsdb.sql.parse.trees import walk
 
 _NEWER_FIELDS = {"to_timestamp": "TZ(?![HM])|OF", "to_date": "TZ(?![HM])|OF", "to_number": "RN"}
 """The fields of a pattern that nodes read from version 6 on, by function."""
+_NAMED_CHARACTER = r"\[([.=])[\w-]{2,}\1\]"
+"""As in the regular expression `[[.space.]]`, which nodes read from version 6 on."""
 
 
 def format_of_texts(session_in: Callable[[str], Session], catalog: Catalog, changes: Changes) -> int:
@@ -96,4 +98,4 @@ def _since(node: exp.Expr) -> int:
     if isinstance(node, exp.Anonymous) and node.name in _NEWER_FIELDS:
         patterns = [re.sub('"[^"]*"', " ", each.name) for part in node.expressions[1:] for each in walk(part) if each.is_string]
         return 6 if re.search(_NEWER_FIELDS[node.name], " ".join(patterns), re.IGNORECASE) else 1
-    return 1
+    return 6 if node.is_string and re.search(_NAMED_CHARACTER, node.name) else 1
