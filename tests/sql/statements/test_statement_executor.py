@@ -295,6 +295,7 @@ def test_a_cancelled_statement_has_no_effect_or_says_that_it_committed(monkeypat
         assert await cancelled("CREATE TABLE u (a INT)", refused=False)
         assert session.has_committed
         assert (await load_catalog(database.store.begin())).table(FIRST_DATABASE_ID, "u") is not None
+        monkeypatch.setattr("dsdb.sql.catalog.leases.CatalogLeases._ask", lambda *_: trio.sleep_forever())
         monkeypatch.setattr("dsdb.sql.catalog.leases.FINISH_S", 0)
         assert not await cancelled("CREATE TABLE v (a INT)", refused=False)
         assert session.has_committed
