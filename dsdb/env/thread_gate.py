@@ -25,6 +25,9 @@ from dsdb.scheduler import SLICE_S, Pause
 
 T = TypeVar("T")
 
+_TOOL_ID = 4
+"""An id of `sys.monitoring` that Python reserves for no tool."""
+
 _thread_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
 _suspend_hooks = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_EnterTracing", ctypes.pythonapi))
 _resume_hooks = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_LeaveTracing", ctypes.pythonapi))
@@ -39,8 +42,8 @@ class ThreadGate:
         """A new one for each closing, held until the opening."""
         self.computing: dict[int, float] = {}
         """The threads whose hooks are suspended, by the address of their state, with the time until which they may go on in any case."""
-        self._threads = 0
-        """Those within `run`."""
+        self._threads: dict[int, int] = {}
+        """The identifiers of those within `run`, by the address of their state."""
         self._lock = threading.Lock()
 
     def close(self) -> None:
@@ -53,6 +56,8 @@ class ThreadGate:
             for state in [state for state, until in self.computing.items() if until <= now]:
                 del self.computing[state]
                 _resume_hooks(state)
+                if sys.version_info >= (3, 12):
+                    _instrument(self._threads[state])
 
     def open(self) -> None:
         """Let the threads go on."""
@@ -74,21 +79,32 @@ class ThreadGate:
             nonlocal has_begun
             # The trace function of `profile_hook` must see the instruction after a call.
             if event != "call":
-                slice_s = 0.0 if has_begun and pause(self.wait_open, self._threads) else SLICE_S
+                slice_s = 0.0 if has_begun and pause(self.wait_open, len(self._threads)) else SLICE_S
                 with self._lock:
                     _suspend_hooks(state)
                     has_begun, self.computing[state] = True, time.perf_counter() + slice_s
 
         with self._lock:
-            self._threads += 1
+            self._threads[state] = threading.get_ident()
         try:
             with profile_hook(hook):
                 return compute()
         finally:
             with self._lock:
-                self._threads -= 1
                 if self.computing.pop(state, None) is not None:
                     _resume_hooks(state)
+                del self._threads[state]
+
+
+def _instrument(thread_id: int) -> None:
+    """Let a thread's current function call hooks.  From Python 3.12 on it does not, if it began while they were suspended."""
+    if sys.version_info >= (3, 12) and sys.monitoring.get_tool(_TOOL_ID) in (None, __name__):
+        with contextlib.suppress(ValueError):  # it is already ours
+            sys.monitoring.use_tool_id(_TOOL_ID, __name__)
+        # Any change of its events brings its bytecode up to date.
+        code = sys._current_frames()[thread_id].f_code
+        sys.monitoring.set_local_events(_TOOL_ID, code, sys.monitoring.events.PY_START)
+        sys.monitoring.set_local_events(_TOOL_ID, code, 0)
 
 
 @contextlib.contextmanager

@@ -127,4 +127,6 @@ def test_a_pause_does_not_show_the_garbage_collector_the_stale_stack_of_a_genera
 
     generator = resumed()
     next(generator)
-    assert not any(each is kept or each is gc.get_referents for each in gate.run(resume_at_a_closed_gate, lambda *_: True))
+    # Python 3.14 shows the live stack of a running generator, and so the function that it calls.
+    stale = [kept] if sys.version_info >= (3, 14) else [kept, gc.get_referents]
+    assert not any(each in stale for each in gate.run(resume_at_a_closed_gate, lambda *_: True))
