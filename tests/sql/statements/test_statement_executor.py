@@ -264,6 +264,9 @@ def test_statements_succeed_during_a_catalogue_change() -> None:
 
 
 def test_a_cancelled_statement_has_no_effect_or_says_that_it_committed(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def get_no_answer(*_):
+        await trio.sleep_forever()
+
     async def scenario(database: LocalDatabase, session: SessionState) -> None:
         async def cancelled(sql: str, *, refused: bool) -> bool:
             """Cancel a statement during its commit.  Return whether it succeeded nevertheless."""
@@ -295,7 +298,7 @@ def test_a_cancelled_statement_has_no_effect_or_says_that_it_committed(monkeypat
         assert await cancelled("CREATE TABLE u (a INT)", refused=False)
         assert session.has_committed
         assert (await load_catalog(database.store.begin())).table(FIRST_DATABASE_ID, "u") is not None
-        monkeypatch.setattr("dsdb.sql.catalog.leases.CatalogLeases._ask", lambda *_: trio.sleep_forever())
+        monkeypatch.setattr("dsdb.sql.catalog.leases.CatalogLeases._ask", get_no_answer)
         monkeypatch.setattr("dsdb.sql.catalog.leases.FINISH_S", 0)
         assert not await cancelled("CREATE TABLE v (a INT)", refused=False)
         assert session.has_committed
