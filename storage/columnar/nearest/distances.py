@@ -60,7 +60,8 @@ class Vectors:
             return np.zeros((0, self.dimensions), np.float32)
         # A row for each byte at which a value could begin.  So NULLs and values of other lengths may lie in between.
         windows = np.ndarray((self._data.size - width + 1, width), np.uint8, self._data, strides=(1, 1))
-        return windows[starts].view(self._item).astype(np.float32, copy=False)
+        items: Floats = windows[starts].view(self._item).astype(np.float32, copy=False)
+        return items
 
 
 class _Bits(Vectors):
