@@ -122,7 +122,10 @@ async def lines_by_function(database: LocalDatabase, session: SessionState, stat
 
 @pytest.mark.long
 @pytest.mark.parametrize("form", ["{}", "BEGIN; {}; COMMIT"])
-def test_no_schema_change_looks_at_unrelated_objects(form: str) -> None:
+def test_no_schema_change_looks_at_unrelated_objects(form: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Earlier tests would decide at which statement this cache is emptied.
+    monkeypatch.setattr("dsdb.sql.catalog.row_layouts._RECENT_MAX", sys.maxsize)
+
     async def scenario() -> None:
         database, session = LocalDatabase(), SessionState()
         await database.found()
