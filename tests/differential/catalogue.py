@@ -29,7 +29,7 @@ Row = dict[str, str | None]
 SCHEMA = Path(__file__).with_name("catalogue_schema.sql")
 FUNCTIONS = SCHEMA.with_name("catalogue_functions.sql")
 DATABASE = "described"
-OF_EXTENSIONS = {"pg_stat_statements"}
+OF_EXTENSIONS = {"pg_stat_statements", "pg_stat_statements_info"}
 """PostgreSQL has these tables only with an extension."""
 PG_TABLES = NEWER_TABLES if IS_NEWER else CATALOG_TABLES
 SOURCES = {
