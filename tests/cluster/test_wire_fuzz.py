@@ -23,6 +23,14 @@ ATTEMPTS = 3
 """On a busy machine a lease may move or a ping may be slow without any attack, so only an effect in every attempt counts."""
 
 
+@pytest.fixture
+def cluster(tmp_path):
+    """A new cluster, because the groups and loads of earlier tests can keep the numbers of leases uneven."""
+    with ProcessCluster(tmp_path, nodes=3, http=True) as found:
+        found.wait_replicated(3)
+        yield found
+
+
 @pytest.mark.slow
 @pytest.mark.long
 def test_attacks_on_a_port_do_not_affect_other_clients(cluster: ProcessCluster) -> None:

@@ -19,7 +19,6 @@ from pathlib import Path
 
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
-from dsdb.coordinator.plan_context import Settings
 from tests.wire.attacks import ATTACKS, SlowLoris
 from tests.wire.texts import TEXTS
 
@@ -128,8 +127,7 @@ class WireFuzz:
             rows = self._bystander.execute("SHOW RANGES").fetchall()
             # The first range is the system range, whose lease does not count.
             leads.update(row[3] for row in rows[1:])
-            margin = Settings().lease_part * leads.total() / len(leads)
-            if max(leads.values()) - min(leads.values()) <= 1 + margin and None not in leads:
+            if max(leads.values()) - min(leads.values()) < 2 and None not in leads:
                 return
             threading.Event().wait(0.2)
         raise TimeoutError(f"the leases are not balanced: {leads}")
