@@ -183,11 +183,10 @@ async def has_rows(table: TableDescriptor, execution: Execution) -> bool:
 async def _first_rows(table: TableDescriptor, execution: Execution, count: int) -> list[bytes]:
     """Return the stored values of a table's first rows.  Raises as `has_rows` does."""
     span = prefix_span(index_prefix(table.database_id, table.table_id, table.primary.index_id))
-    rows = await execution.txn.scan(span, limit=count)
-    if execution.exclusion is not None:
-        [counted] = [rows] if len(rows) < count else await execution.txn.scan_many([SpanScan(span, SMALL_ROWS_MAX + 1, only_keys=True)])
-        if len(counted) > SMALL_ROWS_MAX:
-            raise NotAtOnceError
+    counting = [] if execution.exclusion is None else [SpanScan(span, SMALL_ROWS_MAX + 1, only_keys=True)]
+    rows, *counted = await execution.txn.scan_many([SpanScan(span, count), *counting])
+    if any(len(keys) > SMALL_ROWS_MAX for keys in counted):
+        raise NotAtOnceError
     return [value for _, value in rows]
 
 
