@@ -127,6 +127,8 @@ class CatalogView:
         """Whether a caller has used the session's user or search path."""
         self.volatile_uses = 0
         """Counts the uses of `execution`."""
+        self._indexes: dict[int, list[Index]] = {}
+        """Cache of `indexes_of`, by table id."""
         self.range_sizes: Sequence[tuple[Span, int]] = ()
         """Size of each range in bytes, if the statement needs them."""
         self.blockers: Mapping[int, tuple[int, ...]] = {}
@@ -396,14 +398,17 @@ class CatalogView:
 
     # Indexes and constraints.
 
-    def indexes_of(self, table: TableDescriptor) -> list[Index]:
+    def indexes_of(self, table: TableDescriptor) -> Sequence[Index]:
         """Return the indexes that users know of, with that of the primary key."""
         if is_virtual(table):
-            return []
-        oids = index_oids(table)
-        found = [] if table.query is not None or table.has_hidden_key(table.primary) else [table.primary]
-        found += [index for index in table.indexes if index.state is IndexState.PUBLIC]
-        return [Index(oids[index.index_id], table, index) for index in found]
+            return ()
+        known = self._indexes.get(table.table_id)
+        if not known or known[0].table is not table:
+            oids = index_oids(table)
+            found = [] if table.query is not None or table.has_hidden_key(table.primary) else [table.primary]
+            found += [index for index in table.indexes if index.state is IndexState.PUBLIC]
+            known = self._indexes[table.table_id] = [Index(oids[index.index_id], table, index) for index in found]
+        return known
 
     def indexes(self) -> Iterator[Index]:
         """Yield the indexes of the listed tables."""
@@ -411,19 +416,20 @@ class CatalogView:
 
     def index(self, oid: int) -> Index | None:
         """Find an index by oid."""
-        return next((found for table in self._tables_of_part(oid) for found in self.indexes_of(table) if found.oid == oid), None)
+        table = self._table_of_part(oid)
+        return None if table is None else next((found for found in self.indexes_of(table) if found.oid == oid), None)
 
     def row_constraint(self, oid: int) -> tuple[TableDescriptor, CheckDescriptor | ForeignKeyDescriptor] | None:
         """Find a CHECK constraint or foreign key by oid."""
-        found = ((table, each) for table in self._tables_of_part(oid) for known, each in row_constraint_oids(table) if known == oid)
-        return next(found, None)
+        table = self._table_of_part(oid)
+        return None if table is None else next(((table, each) for known, each in row_constraint_oids(table) if known == oid), None)
 
-    def _tables_of_part(self, oid: int) -> Iterator[TableDescriptor]:
+    def _table_of_part(self, oid: int) -> TableDescriptor | None:
         for table_id in table_ids_of_part(oid):
             found = self.catalog.table_by_id(table_id)
             if found is not None and found.database_id == self.database_id:
-                yield found
-                return
+                return found
+        return None
 
 
 def relation_oid(relation: Relation) -> int:

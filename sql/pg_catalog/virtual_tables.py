@@ -9,7 +9,6 @@ Invariants:
 
 from collections.abc import Collection, Sequence
 from functools import cached_property, partial
-from itertools import starmap
 from typing import TypeVar
 
 from dsdb.scheduler import turn
@@ -50,7 +49,7 @@ class VirtualTable:
 
     async def find(self, pairs: Sequence[Pair], wanted: Collection[int], *, is_repeated: bool) -> Sequence[Row]:
         """Return the rows that have one of some distinct values.  is_repeated: other lookups will follow.  Raises PortError."""
-        if len(pairs) == 1 and (known := self._found.get(pairs[0])) is not None:
+        if len(pairs) == 1 and (known := self._known(pairs[0])) is not None:
             return known and self._completed(known, wanted)
         positions = () if len(pairs) < 2 else {position for position, _ in pairs}
         fetched, rows = None, list[Row]()
@@ -58,22 +57,24 @@ class VirtualTable:
             values = {self._table.columns[pairs[0][0]].name: {value for _, value in pairs}}
             fetched = IndexedRows(await fetched_rows(self._view, self._table, values))
         for pair in pairs:
-            found = self._found.get(pair)
+            found = self._known(pair)
             if found is None:
                 if self._cached is None:
                     found = (fetched or await self._indexed()).find(*pair)
                 else:
-                    found = self._cached.whole.find(*pair) if self._cached.whole else await _run_steps(self._cached.find(*pair))
+                    found = await _run_steps(self._cached.find(*pair))
                 self._found[pair] = found
                 self.rows_seen += len(found) or 1
             rows += found
         return self._completed(rows if len(positions) < 2 else list({id(row): row for row in rows}.values()), wanted)
 
-    def lacks(self, pairs: Sequence[Pair]) -> bool:
-        """Tell whether it is known already that no row has one of some values."""
-        if self._cached is None or (whole := self._cached.whole) is None:
-            return False
-        return not any(starmap(whole.find, pairs))
+    def _known(self, pair: Pair) -> Sequence[Row] | None:
+        """Return the rows that have a value, unless some must first be made or fetched."""
+        found = self._found.get(pair)
+        if found is None and self._cached is not None and self._cached.whole is not None:
+            found = self._found[pair] = self._cached.whole.find(*pair)
+            self.rows_seen += len(found) or 1
+        return found
 
     async def _indexed(self) -> IndexedRows:
         if self._all is None:

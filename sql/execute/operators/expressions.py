@@ -25,6 +25,7 @@ from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.reductions import Reducer
 from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import ALL, Run
+from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.ir.evaluate import Evaluator, ScalarWriter, compile_scalar, is_evaluable, pair_key
 from dsdb.sql.ir.properties import is_awaited, is_effect, reads_session
@@ -32,7 +33,7 @@ from dsdb.sql.ir.relational import SubQueryKind, own_nodes
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Let, Or, Scalar, column, comparator_of
 from dsdb.sql.ir.sharing import free_let_values
-from dsdb.sql.plan.operators import Filter, PlannedQuery, Project, Subplan, VirtualScan, subplans_in
+from dsdb.sql.plan.operators import PlannedQuery, Subplan, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.resources.worker_thread import BYTES_MAX, is_statement_heavy
@@ -41,7 +42,6 @@ from dsdb.storage.python_source import Source, tuple_of
 
 with deferrable_imports():
     from dsdb.sql.duckdb.runtime.python_vectors import call_for_rows
-    from dsdb.sql.execute.operators.virtual_scans import compile_probe
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 """Returns the value of a scalar for a row."""
@@ -208,16 +208,15 @@ def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
     """Compile the function from the arguments of a sub-query to its value; for ANY and ALL, to a function that tests a value."""
     rows_of, wanted = compile_.rows(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
     names, after = subplan.arguments
-    result_of = _result_of(subplan)
-    scan = subplan.plan
-    while subplan.is_memoised and isinstance(scan, Filter | Project):
-        scan = scan.source
+    result_of, look_up = _result_of(subplan), compile_direct_lookup(subplan.plan, after, compile_)
 
     async def computed(run: Run) -> Any:
         return result_of(await rows_of(run, wanted))
 
     async def result(given: Row, run: Run) -> Any:
         if names:
+            if look_up is not None and (found := await look_up(given, run)) is not None:
+                return result_of(found)
             known = run.shared.setdefault(subplan, {}) if subplan.is_memoised and _PLAIN.issuperset(map(type, given)) else None
             if known is not None and given in known:
                 return known[given]
@@ -232,18 +231,7 @@ def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
             await fill_once(cache, result, run, lambda: computed(run))
         return cache[result]
 
-    if isinstance(scan, VirtualScan) and scan.is_correlated and subplan.is_memoised:
-        return partial(_unless_empty, compile_probe(scan, after), result_of(()), result)
     return result
-
-
-async def _unless_empty(finds_nothing: Callable[[Row, Run], bool], of_no_rows: object, result: Awaited, given: Row, run: Run) -> Any:
-    if not finds_nothing(given, run):
-        return await result(given, run)
-    run.meter.pace.work += int(RUN_COST)
-    if run.meter.spend(0):
-        await run.pause()
-    return of_no_rows
 
 
 def _result_of(subplan: Subplan) -> Callable[[Sequence[Row]], Any]:

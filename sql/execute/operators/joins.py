@@ -17,10 +17,21 @@ from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Compiler, Expansion, Flow, Pipeline
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import compile_lookups, is_plain, write_read_ahead
-from dsdb.sql.execute.operators.row_loops import Convert, Keep, Match, RowStep, argument_terms, is_quick, positions_of, simplified
+from dsdb.sql.execute.operators.row_loops import (
+    Convert,
+    Keep,
+    Match,
+    RowStep,
+    argument_terms,
+    is_quick,
+    positions_of,
+    project_step,
+    simplified,
+)
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Collected, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader
-from dsdb.sql.execute.operators.steps import equality_key, filtering, project_step, projecting
+from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
+from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.scalars import ColumnRef, Constant
@@ -176,12 +187,22 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
     inner, positions, (names, after) = compile_(join.inner), positions_of(join.source.columns), join.arguments
     arguments = picker([positions[name] for name in names])
     unmatched: list[Row] = [(None,) * len(join.inner.columns)] if join.kind is JoinKind.LEFT else []
+    look_up = compile_direct_lookup(join.inner, after, compile_)
 
     async def matches(most: int, row: Row, run: Run) -> list[Row] | None:
         """Join one row; None if its matches may exceed the limit."""
         others = Collected(most)
         await inner(run.with_arguments(arguments(row), after), others.take, most)
         return None if len(others.rows) >= most else [row + other for other in others.rows or unmatched]
+
+    async def matches_of_all(rows: Sequence[Row], run: Run, most: int) -> Sequence[list[Row] | None]:
+        if look_up is None:
+            return await for_each(rows, run, partial(matches, most))
+        found: list[list[Row] | None] = []
+        for row in rows:
+            others = await look_up(arguments(row), run)
+            found.append(None if others is None else [row + other for other in others or unmatched])
+        return found
 
     async def stream(row: Row, run: Run, consume: Consumer, wanted: int) -> int:
         """Join one row.  The inner plan can then stop as soon as the consumer has enough."""
@@ -201,7 +222,7 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
             part = rows[at : at + width]
             if run.meter.spend(int(len(part) * RUN_COST)):
                 await run.pause()
-            found = [None] if len(part) == 1 else await for_each(part, run, partial(matches, max(wanted, MATCHES_MIN)))
+            found = [None] if len(part) == 1 else await matches_of_all(part, run, max(wanted, MATCHES_MIN))
             joined: list[Row] = []
             for row, own in zip(part, found):
                 joined += own or ()

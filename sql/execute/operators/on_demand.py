@@ -22,9 +22,9 @@ from dsdb.sql.execute.operators.duckdb_runs import gathered
 from dsdb.sql.execute.operators.expressions import has_effects
 from dsdb.sql.execute.operators.next_values import numbering
 from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.row_loops import Keep
+from dsdb.sql.execute.operators.row_loops import Keep, project_step
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Meter, Run, collect
-from dsdb.sql.execute.operators.steps import Step, compile_counts, compile_step, project_step
+from dsdb.sql.execute.operators.steps import Step, compile_counts, compile_step
 from dsdb.sql.ir.properties import is_effect, is_volatile
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import Scalar

@@ -26,7 +26,7 @@ from dsdb.sql.execute.operators.long_values import LongValuesTest, Work, counted
 from dsdb.sql.ir.evaluate import OPERANDS_MAX, ScalarWriter, is_fixed
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import And, Call, Cast, ColumnRef, Scalar, coalesce_of, column_of, connected, constant
-from dsdb.sql.plan.operators import Arguments
+from dsdb.sql.plan.operators import Arguments, Project
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.sql_type import BOOL
@@ -76,6 +76,11 @@ def positions_of(columns: Sequence[str]) -> dict[str, int]:
     return dict(zip(columns, range(len(columns))))
 
 
+def project_step(project: Project) -> Compute:
+    """Return a projection as the step of a row."""
+    return Compute(project.values, project.columns[len(project.source.columns) if project.keeps_source else 0 :], project.keeps_source)
+
+
 def simplified(step: RowStep, columns: Sequence[str]) -> RowStep:
     """Return a `Convert` in place of a step that only picks some columns.  The rows may have further values after `columns`."""
     if not isinstance(step, Compute) or step.keeps_row or None in (names := list(map(column_of, step.scalars))):
@@ -101,7 +106,7 @@ def write_steps(source: Source, items: str, columns: Sequence[str], steps: Seque
         for function in functions:
             items = f"map({source.bind(function, 'convert')}, {items})"
         return source.assign(f"[*{items}]", "rows") if steps else items
-    work, nodes = _compile_loop(columns, steps), _evaluated(steps, Keep | Compute)
+    work, nodes = compile_loop(columns, steps), _evaluated(steps, Keep | Compute)
     call = f"{source.bind(work, 'loop')}({items}, run.values)"
     if not nodes:
         return source.assign(call, "rows")
@@ -118,7 +123,7 @@ def _evaluated(steps: Sequence[RowStep], kinds: Any) -> list[Scalar]:
     return [node for node in own_nodes(*scalars) if node.operands or isinstance(node, Call)]
 
 
-def _compile_loop(columns: Sequence[str], steps: Sequence[RowStep]) -> Work:
+def compile_loop(columns: Sequence[str], steps: Sequence[RowStep]) -> Work:
     """Compile the function that takes a batch through some steps."""
     source = Source("loop", "items, parameters")
     source.line("made, known = [], {}")

@@ -18,7 +18,17 @@ from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, has_
 from dsdb.sql.execute.operators.long_values import long_values_test, may_lengthen, next_batch_size
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
-from dsdb.sql.execute.operators.row_loops import Compute, Convert, Keep, is_quick, positions_of, simplified, write_conditions, write_steps
+from dsdb.sql.execute.operators.row_loops import (
+    Compute,
+    Convert,
+    Keep,
+    is_quick,
+    positions_of,
+    project_step,
+    simplified,
+    write_conditions,
+    write_steps,
+)
 from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.properties import is_effect
@@ -231,11 +241,6 @@ def write_filter(filter_: Filter, pipeline: Pipeline, flow: Flow) -> None:
         flow = through(Keep([each for each in conditions if not is_immediate(each)]), columns, pipeline, flow, is_lazy=True)
         conditions = tuple(filter(is_immediate, conditions))
     pipeline.write(filter_.source, through(Keep(conditions), columns, pipeline, flow))
-
-
-def project_step(project: Project) -> Compute:
-    """Return a projection as the step of a row."""
-    return Compute(project.values, project.columns[len(project.source.columns) if project.keeps_source else 0 :], project.keeps_source)
 
 
 def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:

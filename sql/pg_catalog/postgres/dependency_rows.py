@@ -11,6 +11,7 @@ Invariants:
 """
 
 from collections.abc import Iterator
+from itertools import starmap
 
 from dsdb.sql.bind.definitions.inherited_parts import row_triggers
 from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
@@ -50,10 +51,16 @@ _Edge = tuple[Address, Address, str]
 """The dependent object, the one that it needs, and the letter of their relationship."""
 
 
-def _fields(address: Address, prefix: str = "") -> Fields:
-    """Return the three columns that hold an address.  prefix: of their names."""
-    table_id = CATALOG_TABLES[address.table].table_id
-    return {f"{prefix}classid": table_id, f"{prefix}objid": address.oid, f"{prefix}objsubid": address.column}
+def _row(dependent: Address, needed: Address, deptype: str) -> Fields:
+    return {
+        "classid": CATALOG_TABLES[dependent.table].table_id,
+        "objid": dependent.oid,
+        "objsubid": dependent.column,
+        "refclassid": CATALOG_TABLES[needed.table].table_id,
+        "refobjid": needed.oid,
+        "refobjsubid": needed.column,
+        "deptype": deptype,
+    }
 
 
 def _shown_objects(view: CatalogView) -> Iterator[tuple[CatalogObject, Address]]:
@@ -63,7 +70,7 @@ def _shown_objects(view: CatalogView) -> Iterator[tuple[CatalogObject, Address]]
 
 
 def dependency_rows(view: CatalogView) -> Rows:
-    """Yield pg_depend."""
+    """Return pg_depend."""
     extensions = view.extensions if view.lists_non_relations else []
     found = [(Address(*member), each.address, "e") for each in extensions for member in members_of(each.extension)]
     cron = fixed_extension(view.catalog, view.database_id, PG_CRON)
@@ -72,14 +79,8 @@ def dependency_rows(view: CatalogView) -> Rows:
         found += [(own, needed, deptype) for needed, deptype in _needs(view, each)]
         found += _of_postgres(view, each, own)
     found += [edge for table in view.tables() for edge in _of_partitions(view, table)]
-    for dependent, needed, kind in dict.fromkeys(found):
-        yield _fields(dependent) | _fields(needed, "ref") | {"deptype": kind}
-    for row in [each.row for each in listed_not_nulls(view)]:
-        fields = _fields(Address("pg_constraint", 0)) | {"objid": row["oid"], "deptype": AUTOMATIC}
-        if isinstance(key := row.get("conkey"), tuple):
-            yield fields | _fields(Address("pg_class", 0), "ref") | {"refobjid": row["conrelid"], "refobjsubid": key[0]}
-        else:
-            yield fields | _fields(Address("pg_type", 0), "ref") | {"refobjid": row["contypid"]}
+    found += [(Address("pg_constraint", each.oid), each.subject, AUTOMATIC) for each in listed_not_nulls(view)]
+    return starmap(_row, dict.fromkeys(found))
 
 
 def _needs(view: CatalogView, each: CatalogObject) -> Iterator[tuple[Address, str]]:
@@ -181,7 +182,7 @@ def role_dependency_rows(view: CatalogView) -> Rows:
         database = 0 if isinstance(each, Database | Tablespace) else object_oid(view.database_id)
         for dependent, role_id, kind in dict.fromkeys(_roles_of(each, own)):
             if role_id > ROOT_ID:  # the others cannot be dropped
-                yield _fields(dependent) | _fields(Address("pg_authid", role_oid(role_id)), "ref") | {"dbid": database, "deptype": kind}
+                yield _row(dependent, Address("pg_authid", role_oid(role_id)), kind) | {"dbid": database}
 
 
 def _roles_of(each: CatalogObject, own: Address) -> Iterator[tuple[Address, int, str]]:

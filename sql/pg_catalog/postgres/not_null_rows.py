@@ -11,6 +11,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.not_nulls import NotNullConstraint, direct_parents, inherited_count, is_local, not_nulls
 from dsdb.sql.catalog.object_ids import holder_ids_of_not_null, not_null_oid, schema_oid, type_oid
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
+from dsdb.sql.ddl.core.objects import Address
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, attribute_numbers, relation_oid
 from dsdb.sql.text.names import quoted_name
 
@@ -18,9 +19,10 @@ _COMMON: Fields = {"contype": "n", "confupdtype": " ", "confdeltype": " ", "conf
 
 
 class ListedNotNull(NamedTuple):
-    """A constraint with its row of pg_constraint."""
+    """A constraint with its row of pg_constraint.  subject: its column or domain."""
 
     oid: int
+    subject: Address
     row: Fields
     definition: str
     comment: str | None
@@ -85,7 +87,8 @@ def _of_table(view: CatalogView, table: TableDescriptor) -> Iterator[ListedNotNu
             condition = f"({quoted_name(found.column.name)} IS NOT NULL)"
             row |= {"contype": "c", "conbin": condition}
             definition = f"CHECK ({condition}){' NO INHERIT' * found.stored.is_no_inherit}"
-        yield ListedNotNull(oid, _COMMON | row, definition + " NOT VALID" * (not found.is_valid), found.stored.comment)
+        column = Address("pg_class", relation_oid(table), number)
+        yield ListedNotNull(oid, column, _COMMON | row, definition + " NOT VALID" * (not found.is_valid), found.stored.comment)
 
 
 def _of_domain(domain: DomainDescriptor) -> Iterator[ListedNotNull]:
@@ -99,4 +102,4 @@ def _of_domain(domain: DomainDescriptor) -> Iterator[ListedNotNull]:
             "convalidated": True,
             "conislocal": True,
         }
-        yield ListedNotNull(oid, _COMMON | row, "NOT NULL", found.comment)
+        yield ListedNotNull(oid, Address("pg_type", type_oid(domain.defined_type)), _COMMON | row, "NOT NULL", found.comment)

@@ -259,8 +259,8 @@ def _index(found: Index, view: CatalogView) -> Fields:
         "indcollation": tuple([_key_collation(types[column_id], name) for column_id, name in zip(keys, index.collations or repeat(""))]),
         "indclass": class_oids(found.table, index),
         "indoption": tuple([part.descending + 2 * (part.descending != (at in index.other_nulls)) for at, part in enumerate(index.columns)]),
-        "indexprs": ", ".join([view.display().expression(each.text, found.table) for each in index.expressions]) or None,
-        "indpred": None if index.predicate is None else view.display().expression(index.predicate, found.table),
+        "indexprs": ", ".join([cached_display(view).expression(each.text, found.table) for each in index.expressions]) or None,
+        "indpred": None if index.predicate is None else cached_display(view).expression(index.predicate, found.table),
     }
 
 

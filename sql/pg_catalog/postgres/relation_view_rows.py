@@ -12,6 +12,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, Wanted, full_name, short_name
+from dsdb.sql.pg_catalog.row_cache import cached_display
 from dsdb.sql.session.commands.sequences import sequence_position
 
 
@@ -97,7 +98,7 @@ async def sequence_rows(view: CatalogView, wanted: Wanted) -> list[Fields]:
 
 def index_definition(view: CatalogView, found: Index, part: int, is_pretty: bool) -> str:
     """Return the statement that would create an index, or one part of its key if `part` is not 0."""
-    index, table, display = found.index, found.table, view.display(is_pretty=is_pretty)
+    index, table, display = found.index, found.table, cached_display(view, is_pretty=is_pretty)
     if part:
         keys = [*index.columns][part - 1 : part]
         expressions = {each.column_id: display.key(each.text, table) for each in index.expressions}

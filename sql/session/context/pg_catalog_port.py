@@ -26,9 +26,6 @@ class VirtualTableRows(Protocol):
         is_repeated: other lookups will follow.  Raises PortError.
         """
 
-    def lacks(self, pairs: Sequence[tuple[int, Datum]]) -> bool:
-        """Tell whether it is known already that `find` would return no row."""
-
 
 class PgCatalog(Protocol):
     """The virtual tables and the names of objects, as one run of a statement sees them."""

@@ -14,6 +14,7 @@ from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES, virtual_schema
+from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.session.context.catalog_cache import CatalogCache
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
@@ -153,6 +154,37 @@ def test_a_join_with_a_list_of_oids_reads_each_row_once() -> None:
         query = f"SELECT conname FROM unnest('{{{oids}}}'::oid[]) t (id) JOIN pg_constraint ON conrelid = id WHERE conparentid = 0"
         [(text,)] = await client.rows(f"EXPLAIN (ANALYZE, FORMAT JSON) {query} AND contype = 'p'")
         assert max(map(rows_read, nodes_of(json.loads(str(text))[0]["Plan"]))) <= 4 * TABLES, text
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT relname, conname FROM {tables} LEFT JOIN pg_constraint ON conrelid = c.oid AND contype = 'u' AND relname <> 't3'",
+        "SELECT relname, attname FROM {tables} JOIN pg_attribute ON attrelid = c.oid AND attnum >= relnatts",
+        "SELECT relname, (SELECT adnum + relnatts FROM pg_attrdef WHERE adrelid = c.oid AND adnum = 2) FROM {tables}",
+        "SELECT relname, 1 = ANY (SELECT indnatts FROM pg_index WHERE indrelid = c.oid) FROM {tables}",
+    ],
+)
+def test_lookups_for_each_row_start_no_inner_plan(query: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    starts, with_arguments = [], Run.with_arguments
+    monkeypatch.setattr(Run, "with_arguments", lambda *arguments: starts.append(1) or with_arguments(*arguments))
+
+    async def scenario(client: Client) -> None:
+        await client.create_tables()
+        # One lookup finds more rows than a batch has.
+        await client.rows(f"CREATE TABLE t99 ({', '.join(f'c{number} INT' for number in range(300))})")
+        names = ",".join(f"t{number}" for number in (*range(TABLES), 99))
+        text = query.format(tables=f"(SELECT * FROM pg_class WHERE relname = ANY ('{{{names}}}')) c")
+        starts.clear()
+        rows = await client.rows(text)
+        assert len(rows) == TABLES + 1
+        assert len(starts) <= 1
+        await client.rows(f"EXPLAIN ANALYZE {text}")
+        assert len(starts) > TABLES, "the plan has no lookup for each row"
+        await client.rows("SET executor = engine")
+        assert Counter(rows) == Counter(await client.rows(text))
 
     run(scenario)
 
