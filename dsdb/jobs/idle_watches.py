@@ -13,7 +13,7 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.sql.catalog.catalog import TableWatch
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import read_watches
+from dsdb.sql.catalog.catalog_rows import read_version, read_watches
 from dsdb.sql.errors import SqlError
 from dsdb.sql.locks.lock_rows import Target, TargetKind, decode_queue
 from dsdb.sql.locks.watches import WATCHES_MAX
@@ -52,10 +52,17 @@ class IdleWatches:
 
     async def _step(self) -> None:
         txn, now = self._services.begin(), self._clock.now()
-        self._idle_since = {watch: self._idle_since.get(watch, now) for watch in await _unused(await read_watches(txn), txn)}
+        self._idle_since = {watch: self._idle_since.get(watch, now) for watch in await _unused(await self._watches(txn), txn)}
         idle = [watch for watch, since in self._idle_since.items() if now - since >= IDLE_S]
         for at in range(0, len(idle), WATCHES_MAX):
             await self._remove(idle[at : at + WATCHES_MAX])
+
+    async def _watches(self, txn: Transaction) -> list[TableWatch]:
+        # pg_dump locks all tables, so there may be thousands.  An idle node may have missed a version.
+        known = self._services.catalogs.newest
+        if known is not None and known.watches and known.version == await read_version(txn):
+            return list(known.watches.values())
+        return await read_watches(txn)
 
     async def _remove(self, idle: list[TableWatch]) -> None:
         async def check(txn: Transaction) -> None:

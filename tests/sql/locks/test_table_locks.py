@@ -2,7 +2,9 @@
 
 import trio
 
+from dsdb.jobs import idle_watches
 from dsdb.jobs.idle_watches import IDLE_S
+from dsdb.sql.catalog.catalog_rows import read_watches
 from dsdb.sql.catalog.lock_modes import LockMode
 from tests.node.hosts import Hosts, simulate
 from tests.sim.advisory_sessions import open_session
@@ -55,6 +57,22 @@ def test_it_waits_for_earlier_transactions_and_later_statements_wait_behind_it()
         await late.run("DELETE FROM t")
         assert not two.parts.services.watches.by_table
         assert not two.parts.services.locks.has_lease
+
+    simulate(body)
+
+
+def test_a_held_lock_makes_no_node_read_the_watches_again_and_again(monkeypatch) -> None:
+    reads = []
+    monkeypatch.setattr(idle_watches, "read_watches", lambda txn: reads.append(txn) or read_watches(txn))
+
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        locker = await open_session(two.node)
+        await locker.all("BEGIN; LOCK t IN ACCESS SHARE MODE")
+        reads.clear()
+        await trio.sleep(2 * IDLE_S)
+        assert one.parts.services.catalogs.newest.watches
+        assert not reads
 
     simulate(body)
 
