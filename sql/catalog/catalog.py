@@ -36,6 +36,7 @@ from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.shared_map import SharedMap
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
+from dsdb.sql.text.names import generated_name
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
@@ -433,6 +434,10 @@ class Catalog:
         """Return the ids of the tables that have a CHECK or a foreign key of a name.  schema_id: as of `table`."""
         return self._mentioned.get(("constraint", schema_id, name), ())
 
+    def tables_with_default_not_null(self, schema_id: int, name: str) -> Sequence[int]:
+        """Return the ids of the tables that have a NOT NULL of a name that is not stored.  schema_id: as of `table`."""
+        return self._mentioned.get(("not null", schema_id, name), ())
+
     def tables_with_row_type(self, type_id: int) -> Sequence[int]:
         """Return the ids of the tables and views whose columns contain rows of a composite type or a table."""
         return self._mentioned.get(("row type", type_id, ""), ())
@@ -596,6 +601,9 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes) if index.name}
     constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
     constraints |= {("constraint", schema_id, each.not_null.name) for each in descriptor.columns if each.not_null and each.not_null.name}
+    if descriptor.query is None:
+        unnamed = [each for each in descriptor.columns if each.is_required and not (each.hidden or (each.not_null and each.not_null.name))]
+        constraints |= {("not null", schema_id, generated_name(descriptor.name, each.name, "not_null")) for each in unnamed}
     nested = [column.type for column in descriptor.columns if column.type.element is not None or column.type.fields is not None]
     row_type_ids = {each.row_type_id for type_ in nested for each in types_within(type_)}
     children = {("child", number, "") for number in descriptor.referenced_by}

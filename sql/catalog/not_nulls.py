@@ -131,6 +131,10 @@ def with_fixed_names(table: TableDescriptor, before: TableDescriptor | None, cat
         is_default = found.name == generated_name(table.name, found.column.name, "not_null")
         return changed_not_null(found.column, name="" if is_default else found.name)
 
-    named = replace(table, columns=tuple(map(kept, table.columns)))
-    new = not_nulls(named, lambda name: set(catalog.tables_with_constraint(schema_of(table), name)) - {table.table_id})
+    def is_taken(name: str) -> bool:
+        # Default names collide too: when they are cut, and between a column b_c of a and a column c of a_b.
+        finders = (catalog.tables_with_constraint, catalog.tables_with_default_not_null)
+        return any(number != table.table_id for find in finders for number in find(schema_of(table), name))
+
+    new = not_nulls(replace(table, columns=tuple(map(kept, table.columns))), is_taken)
     return replace(table, columns=tuple([fixed(new[each.name]) if each.name in new else each for each in table.columns]))

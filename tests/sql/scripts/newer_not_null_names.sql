@@ -332,3 +332,49 @@ t | conname | def | conkey | conislocal | coninhcount | comment
 one | whole_a_not_null | NOT NULL a | {1} | t | 0 | NULL
 one | whole_b_not_null | NOT NULL b | {2} | t | 0 | NULL
 SELECT 4
+
+# A generated name gets a number if another table of the schema has it by default.
+CREATE TABLE team (member_id int NOT NULL, member_role int NOT NULL);
+---
+CREATE TABLE
+
+CREATE TABLE team_member (id int NOT NULL, role int);
+---
+CREATE TABLE
+
+ALTER TABLE team_member ALTER role SET NOT NULL;
+---
+ALTER TABLE
+
+CREATE TABLE readings_of_the_sensors_in_the_northern_warehouse_by_hour_00 (id int NOT NULL);
+---
+CREATE TABLE
+
+CREATE TABLE readings_of_the_sensors_in_the_northern_warehouse_by_hour_01 (id int NOT NULL);
+---
+CREATE TABLE
+
+CREATE TABLE readings_of_the_sensors_in_the_northern_warehouse_by_hour_02 (id int NOT NULL);
+---
+CREATE TABLE
+
+# The name of a dropped table's constraint is free again.
+DROP TABLE readings_of_the_sensors_in_the_northern_warehouse_by_hour_00;
+---
+DROP TABLE
+
+CREATE TABLE readings_of_the_sensors_in_the_northern_warehouse_by_hour_03 (id int NOT NULL);
+---
+CREATE TABLE
+
+SELECT right(t, 11) AS t, conname FROM listed WHERE t ~ '^(team|readings)' ORDER BY 1, 2;
+---
+t | conname
+_by_hour_01 | readings_of_the_sensors_in_the_northern_warehouse__id_not_null1
+_by_hour_02 | readings_of_the_sensors_in_the_northern_warehouse__id_not_null2
+_by_hour_03 | readings_of_the_sensors_in_the_northern_warehouse_b_id_not_null
+team | team_member_id_not_null
+team | team_member_role_not_null
+team_member | team_member_id_not_null1
+team_member | team_member_role_not_null1
+SELECT 7
