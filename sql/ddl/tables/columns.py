@@ -87,7 +87,10 @@ async def add_column(action: AddColumn, alteration: Alteration) -> list[Constrai
 def add_inherited_column(column: ColumnDescriptor, alteration: Alteration) -> None:
     """Give a partition or child a column that its parent has just added.  Raises SqlErrors."""
     if column.identity is not None and not column.identity.is_default:
-        raise InvalidTableDefinitionError("cannot recursively add identity column to table that has child tables")
+        if alteration.table.partition_of is None or not alteration.binder.context.postgres.shares_identity:
+            raise InvalidTableDefinitionError("cannot recursively add identity column to table that has child tables")
+        # A partition stores no identity.  It has this default only until its rows are filled (`partition_changes`).
+        column = _replace(column, identity=IdentityKind(column.identity.sequence_id, is_default=True))
     free_hidden_name(alteration, column.name)
     table = alteration.table
     if (own := table.column(column.name)) is not None:

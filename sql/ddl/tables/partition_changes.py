@@ -131,6 +131,9 @@ class PartitionChanges:
         for member in self._execution.catalog.family(table_id)[0 if is_new else 1 :]:
             if (new := inherit_foreign_keys(member, self._parent_of(member))) != member:
                 await self._alter(member, partial(_set_foreign_keys, new.foreign_keys))
+        if not is_new and (names := _new_identities(first.table_by_id(table_id), self._execution.catalog.table_by_id(table_id))):
+            for member in self._execution.catalog.family(table_id)[1:]:
+                await self._alter(member, partial(_drop_sequence_defaults, names))
 
     def _parent_of(self, partition: TableDescriptor) -> TableDescriptor:
         return self._execution.catalog.ancestors(partition.table_id)[0]
@@ -193,6 +196,19 @@ async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actio
         follow_not_nulls([before], [parent], alteration)
     if new.partition_key is not None:
         check_partitioned(new)
+
+
+def _new_identities(before: TableDescriptor | None, after: TableDescriptor | None) -> list[str]:
+    """Return the names of the identity columns that a statement has added to a table."""
+    added = [] if before is None or after is None else [each for each in after.columns if each.column_id >= before.next_column_id]
+    return [each.name for each in added if each.identity is not None and not each.identity.is_default and not each.hidden]
+
+
+async def _drop_sequence_defaults(names: Sequence[str], alteration: Alteration) -> None:
+    """Remove the defaults that have filled such columns in a partition."""
+    alteration.editor.following.add(alteration.table.table_id)
+    for name in names:
+        alteration.replace_column(alteration.column(name), identity=None)
 
 
 async def _set_foreign_keys(keys: tuple[ForeignKeyDescriptor, ...], alteration: Alteration) -> None:

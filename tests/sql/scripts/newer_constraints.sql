@@ -266,6 +266,77 @@ INSERT INTO leaf (k) VALUES (3);
 23502 null value in column "id" of relation "leaf" violates not-null constraint
 detail: Failing row contains (null, 3).
 
+# A new identity column numbers the rows of all partitions from one sequence.
+CREATE TABLE visits (k int) PARTITION BY RANGE (k);
+---
+CREATE TABLE
+
+CREATE TABLE early PARTITION OF visits FOR VALUES FROM (0) TO (10);
+---
+CREATE TABLE
+
+CREATE TABLE late PARTITION OF visits FOR VALUES FROM (10) TO (99) PARTITION BY LIST (k);
+---
+CREATE TABLE
+
+CREATE TABLE latest PARTITION OF late DEFAULT;
+---
+CREATE TABLE
+
+INSERT INTO visits VALUES (1), (2), (11), (12);
+---
+INSERT 0 4
+
+ALTER TABLE visits ADD id bigint GENERATED ALWAYS AS IDENTITY, ADD CHECK (k < 12);
+---
+23514 check constraint "visits_k_check" of relation "latest" is violated by some row
+
+ALTER TABLE visits ADD id bigint GENERATED ALWAYS AS IDENTITY;
+---
+ALTER TABLE
+
+INSERT INTO latest (k) VALUES (13);
+---
+INSERT 0 1
+
+SELECT count(DISTINCT id) FROM visits;
+---
+count
+5
+SELECT 1
+
+SELECT attrelid::regclass::text AS t, attidentity, atthasdef, attnotnull FROM pg_attribute WHERE attname = 'id' AND attrelid IN (SELECT relid FROM pg_partition_tree('visits')) ORDER BY 1;
+---
+t | attidentity | atthasdef | attnotnull
+early | a | f | t
+late | a | f | t
+latest | a | f | t
+visits | a | f | t
+SELECT 4
+
+ALTER TABLE visits DETACH PARTITION early;
+---
+ALTER TABLE
+
+INSERT INTO early (k) VALUES (3);
+---
+23502 null value in column "id" of relation "early" violates not-null constraint
+detail: Failing row contains (3, null).
+
+DROP TABLE visits;
+---
+DROP TABLE
+
+SELECT count(id) FROM early;
+---
+count
+2
+SELECT 1
+
+DROP TABLE early;
+---
+DROP TABLE
+
 CREATE EXTENSION btree_gist;
 ---
 CREATE EXTENSION
