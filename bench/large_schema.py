@@ -91,7 +91,8 @@ def _load_s(url: str, file: Path, *, is_together: bool) -> float:
 @click.command()
 @click.option("--file", type=click.Path(exists=True, dir_okay=False, path_type=Path), help="A schema to load instead of the generated one.")
 @click.option("--tables", type=click.IntRange(min=3), default=TABLES, show_default=True, help="Plain tables of the generated schema.")
-def main(file: Path | None, tables: int) -> None:
+@click.option("--postgres-18", "newer", type=click.Path(exists=True, path_type=Path), help="Run as 18, with the programs in this folder.")
+def main(file: Path | None, tables: int, newer: Path | None) -> None:
     """Measure the load of a schema.  A run without options keeps its figures."""
     end_servers_on_sigterm()
     with ExitStack() as stack:
@@ -100,7 +101,8 @@ def main(file: Path | None, tables: int) -> None:
         script = file or directory / "schema.sql"
         if file is None:
             script.write_text("".join(f"{statement};\n" for statement in schema(tables)))
-        peer, node = PostgresSide(directory, kv_rows=0, wide_rows=0), NodeProcess(directory / "node")
+        peer = PostgresSide(directory, kv_rows=0, wide_rows=0, programs=newer)
+        node = NodeProcess(directory / "node", options=("--postgres", "18") if newer else ())
         peer.options = ("-c", "max_locks_per_transaction=512")
         stack.callback(peer.close)
         stack.callback(node.kill)
@@ -114,7 +116,7 @@ def main(file: Path | None, tables: int) -> None:
             ours = _load_s(f"postgresql://root@{node.address}/defaultdb", script, is_together=is_together)
             value, compared = f"{ours:.1f} s", f"{ours / theirs:.1f}× postgres ({theirs:.1f} s), goal {TIMES:g}×"
             click.echo(f"{name}: {value}; {compared}; the node's processor time: {precise_cpu_s(node.pid) - before:.1f} s")
-            if file is None and tables == TABLES:
+            if file is None and tables == TABLES and newer is None:
                 keep(name, value, compared)
 
 
