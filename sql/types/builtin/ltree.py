@@ -114,13 +114,13 @@ def _count(digits: str) -> int:
 @functools.lru_cache(_PATTERNS_CACHED_MAX)
 def terms_of(text: str) -> tuple[Word | str, ...]:
     """Parse an LTXTQUERY into its words and operators, each operator after its operands.  Raises as `checked_path` does."""
-    return postfix_terms(text, lambda token: _word(token, "ltxtquery", text), lambda: _syntax_error("ltxtquery", text))
+    return postfix_terms(text, WORD_BLANKS, lambda token: _word(token, "ltxtquery", text), lambda: _syntax_error("ltxtquery", text))
 
 
-def postfix_terms(text: str, operand: Callable[[str], T], error: Callable[[], SqlSyntaxError]) -> tuple[T | str, ...]:
+def postfix_terms(text: str, blanks: str, operand: Callable[[str], T], error: Callable[[], SqlSyntaxError]) -> tuple[T | str, ...]:
     """Parse a condition with `!`, `&`, `|` and parentheses.  operand: reads any other token, and returns no str."""
     terms, waiting, wants_operand = list[T | str](), ["("], True
-    for token in [*re.findall(f"[!&|()]|[^{WORD_BLANKS}!&|()]+", text), ")"]:
+    for token in [*re.findall(f"[!&|()]|[^{blanks}!&|()]+", text), ")"]:
         if not waiting or wants_operand == (token in ("&", "|", ")")):
             raise error()
         if token in ("!", "("):

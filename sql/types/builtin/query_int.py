@@ -13,7 +13,7 @@ _CACHED_MAX = 256
 @functools.lru_cache(_CACHED_MAX)
 def integer_terms(text: str) -> tuple[int | str, ...]:
     """Parse a query into its numbers and operators, each operator after its operands.  Raises SqlSyntaxError, ProgramLimitError."""
-    return postfix_terms(text, _number, _syntax_error)
+    return postfix_terms(text, " ", _number, _syntax_error)
 
 
 def _number(token: str) -> int:
