@@ -127,8 +127,9 @@ class CatalogView:
         """Whether a caller has used the session's user or search path."""
         self.volatile_uses = 0
         """Counts the uses of `execution`."""
+        self._relations: list[Relation] | None = None
         self._indexes: dict[int, list[Index]] = {}
-        """Cache of `indexes_of`, by table id."""
+        """Caches of `relations`, and of `indexes_of` by table id."""
         self.range_sizes: Sequence[tuple[Span, int]] = ()
         """Size of each range in bytes, if the statement needs them."""
         self.blockers: Mapping[int, tuple[int, ...]] = {}
@@ -318,9 +319,11 @@ class CatalogView:
 
     def relations(self) -> Iterator[Relation]:
         """Yield the listed tables, views and sequences."""
-        listed = (*self.catalog.relations(self.database_id), *self._virtual.values()) if self._only is None else self._only
-        own = users_own(self.catalog, self.database_id, listed)
-        return (each for each in own if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
+        if self._relations is None:
+            listed = (*self.catalog.relations(self.database_id), *self._virtual.values()) if self._only is None else self._only
+            own = users_own(self.catalog, self.database_id, listed)
+            self._relations = [each for each in own if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each)]
+        return iter(self._relations)
 
     def virtual_tables(self) -> Sequence[Relation]:
         """List the virtual tables."""
