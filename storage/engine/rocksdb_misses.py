@@ -40,6 +40,12 @@ def seek_keys(family: Family, start: bytes) -> tuple[bytes, ...]:
     return (start + b"\x00", start[: DELTA_PREFIX_BYTES - 1]) if is_filtered else (start,)
 
 
+def _needs_disk(source: Rdict, key: bytes) -> bool:
+    """Tell whether a get of a key would read a file."""
+    # Ask for the value only if the key may exist.  Otherwise rocksdict 0.3.29 never frees the buffer for it.
+    return bool(source.key_may_exist(key)) and source.key_may_exist(key, True) in _UNKNOWN
+
+
 def _guess_below(first: bytes, key: bytes, steps: int) -> bytes:
     """Extrapolate the keys of a scan backwards, which has come from its first key to another in some steps."""
     size = max(len(first), len(key))
@@ -60,10 +66,10 @@ class RocksGuard(MissGuard):
     def is_cached(self, family: Family, target: bytes | ScanStart) -> bool:
         """Tell whether the memtables, the filters or the block cache answer a read."""
         try:
-            may_exist = self._families[family].key_may_exist
+            source = self._families[family]
             if isinstance(target, bytes):
-                return may_exist(target, True) not in _UNKNOWN
-            return all(may_exist(key, True) not in _UNKNOWN for key in self._walk(family, target))
+                return not _needs_disk(source, target)
+            return not any(_needs_disk(source, key) for key in self._walk(family, target))
         except Exception:  # rocksdict raises bare Exception; the read itself reports it
             return True
 
@@ -77,7 +83,7 @@ class RocksGuard(MissGuard):
                         keys.append(target)
                         continue
                     for key in self._walk(family, target):
-                        if source.key_may_exist(key, True) in _UNKNOWN:
+                        if _needs_disk(source, key):
                             source.get([key])
                 for at in range(0, len(keys), KEYS_AT_ONCE):
                     source.get([*keys[at : at + KEYS_AT_ONCE]])

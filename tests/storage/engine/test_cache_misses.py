@@ -1,5 +1,6 @@
 """The guard of RocksDB foresees which blocks a read needs.  This rests on details of RocksDB, which a new version may change."""
 
+import ctypes
 import random
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -181,3 +182,31 @@ def test_a_read_misses_if_the_cache_lacks_a_part_of_the_index(tmp_path: Path, mo
         engine.compact(BLOCK, b"", END)  # the indexes of the first level are pinned
         cache.set_capacity(0)
         assert not engine.guard.is_cached(BLOCK, KEYS[1_000] + SUFFIX)
+
+
+class MallocInfo(ctypes.Structure):
+    _fields_ = (("before", ctypes.c_size_t * 7), ("used_bytes", ctypes.c_size_t), ("after", ctypes.c_size_t * 2))
+
+
+@pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "mallinfo2"), reason="only the GNU C library counts its allocations")
+@pytest.mark.parametrize("name", [*READS, "absent key", "load"])
+def test_guarded_reads_leak_no_memory_of_the_c_library(engine: RocksEngine, name: str) -> None:
+    malloc_info, guard, calls = ctypes.CDLL(None).mallinfo2, engine.guard, 100
+    malloc_info.restype = MallocInfo
+    read = {
+        **READS,
+        "absent key": lambda reader, at: reader.get(BLOCK, KEYS[at]),
+        "load": lambda _, at: guard.load([(DELTA, ScanStart(KEYS[at], END, 3))]),
+    }[name]
+
+    def growth_bytes() -> int:
+        before = malloc_info().used_bytes
+        for _ in range(calls):
+            try:
+                guard.attempt(partial(read, engine, 700))
+            except CacheMiss as miss:
+                guard.load(miss.places)
+        return malloc_info().used_bytes - before
+
+    # The first round fills the caches, and other threads may allocate in another.  The least allocation takes 32 bytes.
+    assert min(abs(growth_bytes()) for _ in range(6)) < 16 * calls
