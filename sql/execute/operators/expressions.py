@@ -25,7 +25,6 @@ from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.reductions import Reducer
 from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import ALL, Run
-from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.ir.evaluate import Evaluator, ScalarWriter, compile_scalar, is_evaluable, pair_key
 from dsdb.sql.ir.properties import is_awaited, is_effect, reads_session
@@ -42,6 +41,7 @@ from dsdb.storage.python_source import Source, tuple_of
 
 with deferrable_imports():
     from dsdb.sql.duckdb.runtime.python_vectors import call_for_rows
+    from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 """Returns the value of a scalar for a row."""

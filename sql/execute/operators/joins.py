@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Compiler, Expansion, Flow, Pipeline
 from dsdb.sql.execute.operators.pulling import PulledRows
@@ -31,7 +32,6 @@ from dsdb.sql.execute.operators.row_loops import (
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Collected, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader
 from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
-from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.scalars import ColumnRef, Constant
@@ -43,6 +43,9 @@ from dsdb.sql.table.table_rows import Row, picker
 from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source
 from dsdb.storage.wanted_columns import WantedColumns
+
+with deferrable_imports():
+    from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 
 MATCHES_MIN = 128
 """If few rows are wanted, a row with this many matches is joined on its own, so that its inner plan can stop early."""

@@ -15,7 +15,6 @@ from dsdb.sql.execute.operators import (
     scans,
     sets,
     steps,
-    virtual_scans,
     windows,
 )
 from dsdb.sql.execute.operators.pipeline import Compiler, Flow, Pipeline
@@ -26,6 +25,7 @@ from dsdb.sql.plan import operators
 
 with deferrable_imports():
     from dsdb.sql.execute.operators.partition_scans import compile_partition_scan
+    from dsdb.sql.execute.operators.virtual_scans import compile_virtual_scan
 
 WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] = {
     operators.Values: steps.write_values,
@@ -45,7 +45,7 @@ WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] =
 """The operators that share a generated function."""
 PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compiler], Producer]] = {
     operators.PartitionScan: compile_partition_scan,
-    operators.VirtualScan: virtual_scans.compile_virtual_scan,
+    operators.VirtualScan: compile_virtual_scan,
     operators.DuckdbQuery: duckdb_operators.compile_duckdb_query,
     operators.Adaptive: duckdb_operators.compile_adaptive,
     operators.CteScan: sets.compile_cte_scan,
