@@ -1,6 +1,7 @@
 """Gives freed memory back to the system when a node's memory has grown much, and when a node that has grown a little comes to rest.
 
 The C library keeps what the column cache drops, for its own later use, also while Arrow and the query engine allocate elsewhere.
+It also keeps up to 64 MiB at the end of each thread's arena, which no call releases.  So a node has few arenas (`limit_arenas`).
 
 Invariants:
 - A node whose memory has stopped growing soon releases nothing more, so it does not pay for getting the same pages again.
@@ -9,11 +10,13 @@ Only for processes of `dsdb start`.
 """
 
 import ctypes
+import os
 import sys
 import time
 from collections.abc import Callable
 from typing import NoReturn
 
+import pyarrow as pa
 import trio
 
 from dsdb.env.beats import sleep_to_beat
@@ -29,13 +32,26 @@ IDLE_CPU_S = 0.2
 """Most processor time between two looks at an idle node.  A pass of the garbage collector takes half of that."""
 REPEATS = 10
 """Further releases after a growth, each after IDLE_LOOKS idle looks.  A resting node still frees memtables and cached plans."""
+ARENAS_MIN = 2
+_M_ARENA_MAX = -8
+
+
+def limit_arenas(cores: int) -> None:
+    """Let all threads share an arena for each core instead of eight, unless the environment sets their number."""
+    if (library := _gnu_library()) is not None and "MALLOC_ARENA_MAX" not in os.environ:
+        library.mallopt(_M_ARENA_MAX, max(cores, ARENAS_MIN))
 
 
 def release_free_memory() -> None:
-    """Have the C library return its free pages.  Blocks."""
-    # Only the GNU C library has this function.
-    if sys.platform == "linux" and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
-        trim(ctypes.c_size_t(0))
+    """Have Arrow and the C library return their free pages.  Blocks."""
+    pa.default_memory_pool().release_unused()
+    if (library := _gnu_library()) is not None:
+        library.malloc_trim(ctypes.c_size_t(0))
+
+
+def _gnu_library() -> ctypes.CDLL | None:
+    """Return the C library if it is GNU's.  Others lack these functions."""
+    return library if sys.platform == "linux" and hasattr(library := ctypes.CDLL(None), "malloc_trim") else None
 
 
 async def release_after_growth(

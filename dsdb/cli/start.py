@@ -31,7 +31,7 @@ import trio
 
 from dsdb.cli.deployment.node_log import FORMATS, LEVELS, RECOVERED, close_log, log_path, open_log, tell
 from dsdb.cli.deployment.option_sources import ConfiguredCommand
-from dsdb.cli.free_memory import release_after_growth
+from dsdb.cli.free_memory import limit_arenas, release_after_growth
 from dsdb.cli.key_options import key_options, key_source
 from dsdb.cli.machine.layout import checked_count, process_count
 from dsdb.cli.machine.member import Member, end_with_supervisor
@@ -362,6 +362,7 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
     if member is not None:
         end_with_supervisor(lambda: _leave(0))
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    limit_arenas(config.cores)
     pa.set_cpu_count(config.cores)  # Arrow knows neither quotas nor the other processes
     import_libraries()
     # Exempt the imported objects: a full collection of them stops the interpreter for 100 ms, every few seconds under load.

@@ -19,6 +19,23 @@ before = resident_bytes()
 release_free_memory()
 print(before - resident_bytes())
 """
+THREADS = """
+import threading
+from dsdb.cli.free_memory import limit_arenas, release_free_memory, resident_bytes
+limit_arenas(2)
+bytes(20 << 20)  # the C library now puts large blocks into its arenas
+lock, all_alive = threading.Lock(), threading.Barrier(8)
+
+def work():
+    with lock:
+        b"x" * (16 << 20)
+    all_alive.wait()
+
+before, threads = resident_bytes(), [threading.Thread(target=work) for _ in range(all_alive.parties)]
+[each.start() for each in threads], [each.join() for each in threads]
+release_free_memory()
+print(resident_bytes() - before)
+"""
 
 
 def test_a_busy_node_releases_once_for_each_growth() -> None:
@@ -66,3 +83,9 @@ async def _at_once(function) -> None:
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs malloc_trim")
 def test_free_pages_between_used_ones_leave_the_process() -> None:
     assert int(subprocess.run([sys.executable, "-c", HOLES], capture_output=True, check=True).stdout) > 40 << 20
+
+
+@pytest.mark.long
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs mallopt")
+def test_threads_do_not_each_keep_the_memory_that_they_have_freed() -> None:
+    assert int(subprocess.run([sys.executable, "-c", THREADS], capture_output=True, check=True).stdout) < 40 << 20
