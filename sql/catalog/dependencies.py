@@ -16,6 +16,7 @@ from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import is_same_definition
+from dsdb.sql.catalog.table_caches import is_dropped
 
 T = TypeVar("T")
 _OF_PARTITIONS = ("partitions", "family", "ancestors")
@@ -45,6 +46,17 @@ class RecordingCatalog(Catalog):
             if found is not noted and found != noted and not is_same_definition(found, noted):
                 return False
         return catalog.format == self.format
+
+    def needs_dropped(self, catalog: Catalog) -> bool:
+        """Whether a later version lacks a named table, a database that was looked up, or the session's temporary schema."""
+        if catalog.version <= self.version:
+            return False
+        databases = [each for each in list(self._lookups.values()) if isinstance(each, DatabaseDescriptor)]
+        return (
+            any(is_dropped(table, catalog) for table in self.named_tables)
+            or any((found := catalog.database(each.name)) is None or found.database_id != each.database_id for each in databases)
+            or (self.temporary_schema_id is not None and catalog.schema_by_id(self.temporary_schema_id) is None)
+        )
 
     def release_others(self) -> None:
         """Drop all descriptors that were not looked up."""

@@ -39,7 +39,6 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.rights import acting_role
-from dsdb.sql.catalog.table_caches import is_dropped
 from dsdb.sql.cursors.statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
 from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, SqlError, UndefinedParameterError
@@ -294,13 +293,9 @@ class StatementPlanner:
         return cached and fit(cached, session.settings.formats)
 
     def evict_dropped(self, catalog: Catalog) -> Iterator[None]:
-        """Remove the plans and descriptions that need a table which a catalogue no longer has.  Yields between short steps."""
-
-        def is_useless(needed: RecordingCatalog) -> bool:
-            return needed.version < catalog.version and any(is_dropped(table, catalog) for table in needed.named_tables)
-
-        yield from map(self._plans.evict, self._plans.keys_where(lambda cached: is_useless(cached.dependencies)))
-        yield from map(self._descriptions.evict, self._descriptions.keys_where(lambda described: is_useless(described[1])))
+        """Remove the plans and descriptions that need what a catalogue no longer has.  Yields between short steps."""
+        yield from map(self._plans.evict, self._plans.keys_where(lambda cached: cached.dependencies.needs_dropped(catalog)))
+        yield from map(self._descriptions.evict, self._descriptions.keys_where(lambda described: described[1].needs_dropped(catalog)))
 
     def _cached_plan(self, context: object, catalog: Catalog, name: object) -> CachedPlan | None:
         key = (name, context)

@@ -2,6 +2,7 @@
 
 import gc
 import itertools
+import re
 from collections.abc import Sequence
 
 import pytest
@@ -172,6 +173,32 @@ def test_the_descriptors_of_dropped_tables_do_not_pile_up() -> None:
 
     # Periodic tasks refer to the catalogue of their last round, so real time would change the counts.
     with_node(scenario, MockClock(autojump_threshold=0))
+
+
+def test_plans_leave_the_cache_with_their_database_or_temporary_schema() -> None:
+    def use(url: str) -> None:
+        with dsdb.connect(url, autocommit=True) as staying:
+            staying.execute("CREATE DATABASE passing")
+            with dsdb.connect(f"{url}/passing", autocommit=True) as connection:
+                connection.execute("SELECT count(*) AS of_database FROM pg_class")
+            with dsdb.connect(url, autocommit=True) as connection:
+                connection.execute("CREATE TEMPORARY TABLE notes (id INT)")
+                connection.execute("SELECT count(*) AS of_schema FROM pg_class")
+                connection.execute("DISCARD TEMP")
+            staying.execute("SELECT count(*) AS of_others FROM pg_class")
+            staying.execute("DROP DATABASE passing WITH (FORCE)")
+
+    async def scenario(node: Node, parts: NodeParts, _: MemoryEngine) -> None:
+        def cached() -> set[str]:
+            return set(re.findall(r"AS (of_\w+)", str(list(parts.planner._plans._values))))
+
+        parts.cleanup._evict_dropped, evict = lambda _: (), parts.cleanup._evict_dropped
+        await trio.to_thread.run_sync(use, f"dsdb://{node.address}")
+        assert cached() == {"of_database", "of_schema", "of_others"}
+        list(evict(parts.cleanup.catalogs.newest))
+        assert cached() == {"of_others"}
+
+    with_node(scenario)
 
 
 def test_temporary_tables_of_killed_sessions_are_removed() -> None:
