@@ -138,3 +138,24 @@ def validate_not_null(life: Life, name: str, column: str) -> str | None:
     if bool(answer.sqlstate) != bool(expected.rows):
         raise DifferenceError("the validation of NOT NULL", f"{query}\ndsdb: {answer}")
     return None
+
+
+@kind()
+def identity_for_partitions(draw: Draw) -> Command:
+    return call("number_partitions", draw.relation("p"))
+
+
+@command
+def number_partitions(life: Life, name: str) -> str | None:
+    """Add an identity column to a partitioned table, as 18.  One sequence must number the rows of all partitions."""
+    if name not in map(str, life.schema().of_kind("p")):
+        return "skipped"
+    expected = life.inspector.theirs.run(f"SELECT count(*) FROM {name}")
+    with _rolled_back(life):
+        # Released versions lack the setting.
+        for text in ("SET LOCAL postgres_version = 18", f"ALTER TABLE {name} ADD numbered bigint GENERATED ALWAYS AS IDENTITY"):
+            if sqlstate := life.ask(text, or_else=("42704", "55000", REFUSED)).sqlstate:
+                return sqlstate
+        query = f"SELECT count(DISTINCT numbered) FROM {name}"
+        expect_rows("the numbers of the rows", query, life.ask(query).rows, expected.rows)
+    return None
