@@ -47,15 +47,18 @@ class RecordingCatalog(Catalog):
                 return False
         return catalog.format == self.format
 
-    def needs_dropped(self, catalog: Catalog) -> bool:
-        """Whether a later version lacks a named table, a database that was looked up, or the session's temporary schema."""
+    def is_obsolete_in(self, catalog: Catalog) -> bool:
+        """Whether a later shared version lacks a table or database of the plan, or the plan's session had a temporary schema.
+
+        No shared version tells whether that session still runs.  If it does, it plans the statement again.
+        """
         if catalog.version <= self.version:
             return False
         databases = [each for each in list(self._lookups.values()) if isinstance(each, DatabaseDescriptor)]
         return (
             any(is_dropped(table, catalog) for table in self.named_tables)
             or any((found := catalog.database(each.name)) is None or found.database_id != each.database_id for each in databases)
-            or (self.temporary_schema_id is not None and catalog.schema_by_id(self.temporary_schema_id) is None)
+            or self.temporary_schema_id is not None
         )
 
     def release_others(self) -> None:

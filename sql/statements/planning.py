@@ -293,9 +293,9 @@ class StatementPlanner:
         return cached and fit(cached, session.settings.formats)
 
     def evict_dropped(self, catalog: Catalog) -> Iterator[None]:
-        """Remove the plans and descriptions that need what a catalogue no longer has.  Yields between short steps."""
-        yield from map(self._plans.evict, self._plans.keys_where(lambda cached: cached.dependencies.needs_dropped(catalog)))
-        yield from map(self._descriptions.evict, self._descriptions.keys_where(lambda described: described[1].needs_dropped(catalog)))
+        """Remove the plans and descriptions of dropped tables and databases, and of temporary schemas.  Yields between short steps."""
+        yield from map(self._plans.evict, self._plans.keys_where(lambda cached: cached.dependencies.is_obsolete_in(catalog)))
+        yield from map(self._descriptions.evict, self._descriptions.keys_where(lambda described: described[1].is_obsolete_in(catalog)))
 
     def _cached_plan(self, context: object, catalog: Catalog, name: object) -> CachedPlan | None:
         key = (name, context)
