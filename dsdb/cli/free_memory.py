@@ -1,7 +1,7 @@
 """Gives freed memory back to the system when a node's memory has grown much, and when a node that has grown a little comes to rest.
 
 The C library keeps what the column cache drops, for its own later use, also while Arrow and the query engine allocate elsewhere.
-It also keeps up to 64 MiB at the end of each thread's arena, which no call releases.  So a node has few arenas (`limit_arenas`).
+It also keeps up to 64 MiB at the end of each thread's arena, and `malloc_trim` skips that.  So a node limits their number.
 
 Invariants:
 - A node whose memory has stopped growing soon releases nothing more, so it does not pay for getting the same pages again.
@@ -34,10 +34,11 @@ REPEATS = 10
 """Further releases after a growth, each after IDLE_LOOKS idle looks.  A resting node still frees memtables and cached plans."""
 ARENAS_MIN = 2
 _M_ARENA_MAX = -8
+"""The parameter of `mallopt`, from malloc.h."""
 
 
 def limit_arenas(cores: int) -> None:
-    """Let all threads share an arena for each core instead of eight, unless the environment sets their number."""
+    """Limit the C library to one arena for each core, unless MALLOC_ARENA_MAX is set.  Its default is eight for each core."""
     if (library := _gnu_library()) is not None and "MALLOC_ARENA_MAX" not in os.environ:
         library.mallopt(_M_ARENA_MAX, max(cores, ARENAS_MIN))
 
@@ -50,7 +51,7 @@ def release_free_memory() -> None:
 
 
 def _gnu_library() -> ctypes.CDLL | None:
-    """Return the C library if it is GNU's.  Others lack these functions."""
+    """Return the C library if it is GNU's.  Only that one has `malloc_trim` and arenas."""
     return library if sys.platform == "linux" and hasattr(library := ctypes.CDLL(None), "malloc_trim") else None
 
 

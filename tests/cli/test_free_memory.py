@@ -89,3 +89,10 @@ def test_free_pages_between_used_ones_leave_the_process() -> None:
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="needs mallopt")
 def test_threads_do_not_each_keep_the_memory_that_they_have_freed() -> None:
     assert int(subprocess.run([sys.executable, "-c", THREADS], capture_output=True, check=True).stdout) < 40 << 20
+
+
+@pytest.mark.long
+def test_a_starting_node_limits_the_arenas(tmp_path) -> None:
+    script = "import os; from dsdb.cli import main, start; start.limit_arenas = lambda cores: os._exit(42); main.main(prog_name='dsdb')"
+    options = ["--store", str(tmp_path / "store"), "--listen", "127.0.0.1:0", "--http", "off", "--processes", "1"]
+    assert subprocess.run([sys.executable, "-c", script, "start", *options], check=False, timeout=120).returncode == 42
