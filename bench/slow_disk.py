@@ -23,6 +23,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -40,6 +41,8 @@ SHARED_BUFFERS_MIB = 2 * CACHE_MIB + 64
 """As much as the node's caches of columns, of rows and of RocksDB."""
 RATE_GOAL, PROBE_GOAL = 0.7, 2.0
 """With 1 ms for a read, as multiples of the figures without a delay."""
+TRIES = 5
+"""For each round that counts.  A node that has just started may have background work for a while."""
 USUAL_OPTIONS = ("delays_ms", "orders", "documents", "unfolded", "clients", "seconds", "rounds")
 """Figures are kept only if these have their defaults."""
 PROBE_PAUSE_S = 0.005
@@ -249,9 +252,9 @@ def measure(servers: list[Server], data: WideSchema, options: argparse.Namespace
         with ExitStack() as stack:
             count = 1 if name == "scan" else options.clients
             runs = [stack.enter_context(rounds_at(server, ms, CASES[name], count, data)) for server, ms in zip(servers, delays_ms)]
-            turns = [[run(options.seconds) for run in runs] for _ in range(options.rounds)]
-        # A node that reads in threads without a delay would make the ratios too good.
-        turns = [turn for turn in turns if 4 * turn[0].loop_reads >= turn[0].reads]
+            tried = ([run(options.seconds) for run in runs] for _ in range(TRIES * options.rounds))
+            # A node that reads in threads without a delay would make the ratios too good.
+            turns = list(islice((turn for turn in tried if 4 * turn[0].loop_reads >= turn[0].reads), options.rounds))
         if 2 * len(turns) < options.rounds:
             print(f"  {name}: no result, because the node without a delay takes its disk for slow, or has background work")
             continue
