@@ -25,6 +25,7 @@ from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, NewIds, ids_in
 from dsdb.scheduler import turn
 from dsdb.sql.bind.definitions.inherited_parts import detached
+from dsdb.sql.bind.stored.printer import expression_key
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -432,8 +433,9 @@ def _with_children(parts: Sequence[Part]) -> list[Part]:
 
 def check_domain(saved: DomainDescriptor, existing: DomainDescriptor) -> None:
     """Check that all values of the backup's domain are values of the existing one.  Raises DatatypeMismatchError."""
-    satisfied = {check.expression for check in saved.checks if check.is_valid}
-    demands = [f'constraint "{check.name}"' for check in existing.checks if check.is_valid and check.expression not in satisfied]
+    satisfied = {expression_key(check.expression) for check in saved.checks if check.is_valid}
+    lacking = [check for check in existing.checks if check.is_valid and expression_key(check.expression) not in satisfied]
+    demands = [f'constraint "{check.name}"' for check in lacking]
     demands += ["NOT NULL"] if existing.is_required and not saved.is_required else []
     demands += [f"the base type {existing.base}"] if existing.base != saved.base else []
     if demands:

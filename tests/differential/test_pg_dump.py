@@ -24,6 +24,8 @@ ROLES = "".join([f"CREATE ROLE {name};" for name in ("pgdump_ann", '"pgdump Bob"
 RARE_DEFINITIONS = """\
 CREATE TABLE k (i int, n numeric, x text, v varchar, c char(2), s timestamp, o bool, j jsonb, a int[]);
 ALTER TABLE k ADD CHECK ((i, n) = (1, 2) AND o);
+ALTER TABLE k ADD CHECK (NOT (x SIMILAR TO 'a%') OR x NOT SIMILAR TO 'b' OR NOT (x SIMILAR TO 'c' ESCAPE '!'));
+ALTER TABLE k ADD CHECK (NOT (x LIKE 'd' ESCAPE '!') OR x NOT LIKE 'e' ESCAPE '!');
 CREATE VIEW w AS SELECT i FROM k ORDER BY n::int, x::bigint, x::varchar(5), v::text, c::text, o::text, i::text, j::int, s::date;
 CREATE VIEW w2 AS SELECT i FROM k ORDER BY x::name, a::bigint[], i::oid, i::bool, i::numeric;
 CREATE FUNCTION unchanged() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';

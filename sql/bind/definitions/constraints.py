@@ -23,6 +23,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table, names_of
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
 from dsdb.sql.bind.definitions.expressions import stored_expression
+from dsdb.sql.bind.stored.printer import is_same_expression
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.code.triggers import Firing
@@ -200,7 +201,7 @@ def ready_for_key(table: TableDescriptor, name: str, columns: Sequence[int]) -> 
 def _with_merged_check(table: TableDescriptor, new: Check, binder: StatementBinder) -> TableDescriptor | None:
     """Make an inherited CHECK the table's own too; None unless the new one repeats it."""
     known = next((each for each in table.checks if each.name == new.name and not each.is_local), None)
-    if known is None or known.expression != stored_expression(new.condition, Use.CHECK, table, binder):
+    if known is None or not is_same_expression(known.expression, stored_expression(new.condition, Use.CHECK, table, binder)):
         return None
     if new.is_no_inherit or new.is_enforced < known.is_enforced or (new.is_valid and known.is_enforced and not known.is_valid):
         kind = "NOT VALID" if new.is_enforced == known.is_enforced and not new.is_no_inherit else "inherited"

@@ -12,6 +12,7 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.scalars.collations import CollationMismatchError
+from dsdb.sql.bind.stored.printer import expression_key, is_same_expression
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns
 from dsdb.sql.errors import (
@@ -77,7 +78,7 @@ class Heritage:
                 self._add(_replace(inherited_column(column), is_local=False))
             for name, check in inheritable_checks(parent).items():
                 known = self.checks.setdefault(name, _replace(check, comment=None, is_valid=check.is_enforced, is_local=False))
-                if known.expression != check.expression:
+                if not is_same_expression(known.expression, check.expression):
                     raise DuplicateObjectError(f'check constraint name "{name}" appears multiple times but with different expressions')
                 if check.is_enforced:
                     self.checks[name] = _replace(known, is_enforced=True, is_valid=True)
@@ -114,4 +115,4 @@ class Heritage:
 
 
 def _source(column: ColumnDescriptor) -> tuple[object, ...]:
-    return column.default, column.identity, column.generated
+    return expression_key(column.default), column.identity, expression_key(column.generated)

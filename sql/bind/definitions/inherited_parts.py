@@ -18,6 +18,7 @@ import msgspec
 from dsdb.sql.bind.definitions.constraints import constraint_names, primary_key_name, ready_for_key
 from dsdb.sql.bind.definitions.default_names import default_name
 from dsdb.sql.bind.definitions.like_clause import with_copied_index
+from dsdb.sql.bind.stored.printer import expression_key, is_same_expression
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.compatibility import enforces, is_same_check
@@ -43,7 +44,8 @@ def inherited_column(column: ColumnDescriptor) -> ColumnDescriptor:
 
 def index_shape(table: TableDescriptor, index: IndexDescriptor) -> object:
     """Return a key that is equal for an index and its copies.  As in PostgreSQL, the directions of the columns do not count."""
-    names = {each.column_id: each.name for each in table.columns} | {each.column_id: f"({each.text})" for each in index.expressions}
+    names: dict[int, object] = {each.column_id: each.name for each in table.columns}
+    names |= {each.column_id: expression_key(each.text) for each in index.expressions}
     key, stored = [names[part.column_id] for part in index.columns], [names[each] for each in index.stored]
     return (
         key,
@@ -51,7 +53,7 @@ def index_shape(table: TableDescriptor, index: IndexDescriptor) -> object:
         index.unique,
         index.is_deferrable,
         index.nulls_distinct,
-        index.predicate,
+        expression_key(index.predicate),
         index.method,
         index.operator_classes,
         index.exclusion,
@@ -134,7 +136,7 @@ def _with_checks(table: TableDescriptor, parent: TableDescriptor, before: TableD
     checks = {check.name: check for check in table.checks if check.name not in lost}
     for check in parent.checks:
         known = checks.get(check.name)
-        if known is not None and (known.expression != check.expression or known.is_no_inherit):
+        if known is not None and (known.is_no_inherit or not is_same_expression(known.expression, check.expression)):
             raise DuplicateObjectError(f'constraint "{check.name}" for relation "{table.name}" already exists')
         if known is not None and check.is_enforced > known.is_enforced:
             raise InvalidObjectDefinitionError(f'constraint "{check.name}" conflicts with NOT ENFORCED constraint on "{table.name}"')

@@ -90,7 +90,7 @@ _PATTERNS: dict[type[exp.Expr], tuple[str, str | None]] = {
     exp.ILike: ("ILIKE", "~~*"),
     exp.SimilarTo: ("SIMILAR TO", None),
 }
-_NEGATABLE = (exp.In, exp.Between, exp.Is, exp.RegexpLike, exp.RegexpILike)
+_NEGATABLE = (exp.In, exp.Between, exp.Is, exp.RegexpLike, exp.RegexpILike, exp.SimilarTo, exp.Escape)
 _WORDS = {class_: word for word, class_ in VALUE_WORDS.items()} | {exp.Null: "NULL", exp.Star: "*"}
 _KEYWORD_CALLS = frozenset(
     {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_time", "current_timestamp", "localtimestamp", "localtime"}

@@ -11,6 +11,7 @@ Not here: scalar expressions (`expression_printer`), and which names objects hav
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 
 from sqlglot import exp
 
@@ -80,6 +81,17 @@ def exact_text(tree: exp.Expr, *, is_query: bool = False) -> str:
     if not is_exact:
         raise FeatureNotSupportedError("this syntax is not supported in a stored definition", detail=f"It would be stored as {text}")
     return text
+
+
+def is_same_expression(text: str | None, other: str | None) -> bool:
+    """Tell whether two stored texts spell the same expression, or both are missing."""
+    return text == other or expression_key(text) == expression_key(other)
+
+
+@lru_cache(256)
+def expression_key(text: str | None) -> tuple[object, ...] | None:
+    """Return a key that is equal for all stored texts of an expression.  They can differ by the version that printed them."""
+    return text if text is None else tuple(_shape(parse_expression(text)))
 
 
 _WITHOUT_MEANING = frozenset({"quoted", "typed", "offset", "value_constructor", "limit_options", "direction"})

@@ -7,6 +7,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.inherited_parts import row_triggers
 from dsdb.sql.bind.definitions.partitions import key_column_names
+from dsdb.sql.bind.stored.printer import is_same_expression
 from dsdb.sql.catalog.catalog import Catalog, Changes
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -83,11 +84,15 @@ def _check_child(old: TableDescriptor, new: TableDescriptor, editor: CatalogEdit
                 and (column.type not in (was.type, inherited.type) or (was.generated and inherited.generated and not column.generated))
             ):
                 raise InvalidTableDefinitionError(f'cannot alter inherited column "{name}"')
-            if was and column and column.is_virtual and column.generated not in (was.generated, inherited.generated):
+            if was and column and column.is_virtual and not _is_one_of(column.generated, was.generated, inherited.generated):
                 raise FeatureNotSupportedError(f'virtual column "{name}" cannot have another expression than in the parent')
         for name, check in inheritable_checks(parent).items():
-            if name in had and (name not in has or has[name].expression not in (had[name].expression, check.expression)):
+            if name in had and (name not in has or not _is_one_of(has[name].expression, had[name].expression, check.expression)):
                 raise InvalidTableDefinitionError(f'cannot drop or rename inherited constraint "{name}" of relation "{old.name}"')
+
+
+def _is_one_of(text: str | None, *others: str | None) -> bool:
+    return any(is_same_expression(text, other) for other in others)
 
 
 def _check_columns(old: TableDescriptor, new: TableDescriptor, parent: TableDescriptor) -> None:
@@ -102,7 +107,7 @@ def _check_columns(old: TableDescriptor, new: TableDescriptor, parent: TableDesc
         if column is None or column.name != was.name:
             raise InvalidTableDefinitionError(f'cannot {"drop" if column is None else "rename"} inherited column "{was.name}"')
         if column.type not in (was.type, inherited.type) or (
-            was.generated and inherited.generated and column.generated not in (was.generated, inherited.generated)
+            was.generated and inherited.generated and not _is_one_of(column.generated, was.generated, inherited.generated)
         ):
             raise InvalidTableDefinitionError(f'cannot alter inherited column "{was.name}"')
         if column.nullable and not was.nullable and not inherited.nullable:

@@ -15,6 +15,7 @@ import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import constraint_names
+from dsdb.sql.bind.stored.printer import is_same_expression
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import CheckDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of, with_parents
@@ -153,7 +154,7 @@ class ParentChangePlan:
         if self._is_only and (own is None or is_new or check.is_valid > own.is_valid):
             raise _only_error()
         if is_new and check.name in constraint_names(table):
-            if own is None or own.expression != check.expression:
+            if own is None or not is_same_expression(own.expression, check.expression):
                 raise DuplicateObjectError(f'constraint "{check.name}" for relation "{table.name}" already exists')
             check_mergeable(check, own, table)
         if own is None:

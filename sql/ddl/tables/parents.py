@@ -16,6 +16,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.create_table import CreateTable
 from dsdb.sql.bind.definitions.inheritance import check_may_inherit, check_nan_alike, check_same_type
+from dsdb.sql.bind.stored.printer import is_same_expression
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, TableDescriptor
@@ -135,12 +136,12 @@ def _check_fits(parent: TableDescriptor, table: TableDescriptor, catalog: Catalo
         check_same_type(inherited, column, f'child table "{table.name}" has different {{}} for column "{name}"')
         if lacks_not_null(column, inherited) and not is_restored:
             raise DatatypeMismatchError(f'column "{name}" in child table must be marked NOT NULL')
-        if inherited.generated not in (None, column.generated) and not is_restored:
+        if inherited.generated and not is_same_expression(inherited.generated, column.generated) and not is_restored:
             raise DatatypeMismatchError(f'column "{name}" in child table must have the generation expression of its parent')
     for name, check in inheritable_checks(parent).items():
         if name not in checks:
             raise DatatypeMismatchError(f'child table is missing constraint "{name}"')
-        if checks[name].expression != check.expression:
+        if not is_same_expression(checks[name].expression, check.expression):
             raise DatatypeMismatchError(f'child table "{table.name}" has different definition for check constraint "{name}"')
         check_mergeable(check, checks[name], table)
 

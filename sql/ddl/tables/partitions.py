@@ -31,6 +31,7 @@ from dsdb.sql.bind.definitions.inherited_parts import (
 )
 from dsdb.sql.bind.definitions.partitions import check_parent, check_partitioned, check_strategy, read_bound
 from dsdb.sql.bind.scalars.collations import CollationMismatchError
+from dsdb.sql.bind.stored.printer import is_same_expression
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys, bind_bounds
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import Catalog, key_of
@@ -273,7 +274,7 @@ def _check_attachable(parent: TableDescriptor, table: TableDescriptor, catalog: 
             raise CollationMismatchError(f'child table "{table.name}" has different collation for column "{name}"')
         if lacks_not_null(column, inherited):
             raise DatatypeMismatchError(f'column "{name}" in child table must be marked NOT NULL')
-        if (column.generated, column.is_virtual) != (inherited.generated, inherited.is_virtual):
+        if column.is_virtual != inherited.is_virtual or not is_same_expression(column.generated, inherited.generated):
             raise DatatypeMismatchError(f'column "{name}" in child table must have the generation expression of its parent, or none')
 
 
@@ -283,7 +284,7 @@ def _check_constraints(parent: TableDescriptor, table: TableDescriptor) -> None:
     for check in parent.checks:
         if check.name not in own:
             raise DatatypeMismatchError(f'child table is missing constraint "{check.name}"')
-        if own[check.name].expression != check.expression or own[check.name].is_no_inherit:
+        if own[check.name].is_no_inherit or not is_same_expression(own[check.name].expression, check.expression):
             raise DatatypeMismatchError(f'child table "{table.name}" has different definition for check constraint "{check.name}"')
 
 

@@ -32,7 +32,7 @@ from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, choose
-from dsdb.sql.parse.dialect.nodes import symbol_of, without_parentheses
+from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, symbol_of, without_parentheses
 from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
@@ -113,7 +113,7 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
     # PostgreSQL shows these in no other form.
     for node in reversed(list(find_all(root, exp.Escape, exp.SimilarTo, exp.In, exp.EQ, exp.NEQ))):
         if _is_always_written_out(node) and (written := _written_out(node)) is not None:
-            IS_WRITTEN_OUT.put(node.replace(written))
+            IS_WRITTEN_OUT.put(node.replace(HAS_PARENTHESES.put(written) if HAS_PARENTHESES.is_on(node) else written))
 
 
 def _is_always_written_out(node: exp.Expr) -> bool:
