@@ -56,7 +56,7 @@ STEPS = (
     Step("dask", "bench.dask_partitions", 1),
     Step("bulk", "bench.bulk", 2),
     Step("migrations", "bench.migrations --tables 100", 8),
-    Step("large-schema", "bench.large_schema", 4),
+    Step("large-schema", "bench.large_schema", 2),
     Step("background", "bench.background", 15, has_goals=True),
     Step("background-text", "bench.background --schema text", 4, has_goals=True),
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
