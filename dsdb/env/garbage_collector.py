@@ -2,6 +2,7 @@
 
     new objects ─▶ Python's three generations ─▶ more than SURVIVORS_MAX survive a full collection ─▶ frozen
     a cache evicts a value ─▶ its objects are thawed, because syntax trees are cycles, and are most of the old garbage
+    a long statement is dropped ─▶ its tree is thawed too, because its few objects hold many bytes, which do not count as growth
     the heap has grown, or much time has passed ─▶ a pass frees the dead cycles among the frozen objects, in steps (`frozen_cycles`)
 
 Invariants:
@@ -17,6 +18,7 @@ import logging
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, NoReturn
 
@@ -89,6 +91,8 @@ class GarbageCollector:
         """The thread in which `run` runs."""
         self._thawed = 0
         """Objects of evicted values since the last `_collect`.  Python does not count them as new."""
+        self._dropped = deque[object]()
+        """Values that the next collection thaws."""
         self._has_frozen = False
         """Whether objects were frozen since the heap was last measured."""
         self._growth = GROWTH
@@ -136,6 +140,11 @@ class GarbageCollector:
             began = self._clocks()
             self._thawed += thaw_parts(value, EVICTED_OBJECTS_MAX)
             self._record_pause(began)
+
+    def note_dropped(self, value: object) -> None:
+        """Let the next collection examine a value that is probably garbage.  Finalizers and other threads may call this."""
+        if self._thread is not None:
+            self._dropped.append(value)
 
     def _collect(self) -> None:
         self._thawed = 0
@@ -191,6 +200,8 @@ class GarbageCollector:
         generation = about["generation"]
         if phase == "start":
             self._began = self._clocks()
+            while self._dropped and threading.get_ident() == self._thread:
+                thaw_parts(self._dropped.popleft(), EVICTED_OBJECTS_MAX)
             if generation == _AGING:
                 self._aged += _count(*range(generation + 1))
             return

@@ -96,6 +96,8 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     """If the tree is that of a general text: its statement, and the values of its parameters."""
     partition: str | None = None
     """The token after READ PARTITION."""
+    drop_notice: object = None
+    """Of a long text: makes the garbage collector examine the tree once the statement and its copies are dropped."""
 
     @property
     def is_query_or_write(self) -> bool:

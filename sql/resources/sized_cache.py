@@ -16,12 +16,27 @@ STEP_ENTRIES = 256
 
 eviction_listeners: list[Callable[[object], None]] = []
 """They get each key and value that any cache evicts.  A node's garbage collector listens."""
+drop_listeners: list[Callable[[object], None]] = []
+"""They get the value of each `DropNotice`, in any thread and at any moment."""
 _caches: "WeakSet[SizedCache[Any]]" = WeakSet()
 
 
 def cached_bytes() -> int:
     """Return the estimated size of all caches of the process."""
     return sum(cache.size for cache in _caches)
+
+
+class DropNotice:
+    """Tells the listeners when its last holder drops it.  For a cyclic value that is too large for a cache."""
+
+    __slots__ = ("_value",)
+
+    def __init__(self, value: object) -> None:
+        self._value = value
+
+    def __del__(self) -> None:
+        for listener in drop_listeners:
+            listener(self._value)
 
 
 class SizedCache(Generic[V]):

@@ -5,6 +5,7 @@ import random
 import sys
 import threading
 import time
+import tracemalloc
 import weakref
 from collections import deque
 from typing import Any
@@ -16,7 +17,7 @@ from dsdb.env import frozen_cycles, garbage_collector
 from dsdb.env.frozen_cycles import STEP_OBJECTS, CyclePass
 from dsdb.env.frozen_objects import FrozenObjects, has_known_links
 from dsdb.env.garbage_collector import PASS_INTERVAL_S, THRESHOLDS, GarbageCollector
-from dsdb.sql.resources.sized_cache import SizedCache, cached_bytes, eviction_listeners
+from dsdb.sql.resources.sized_cache import SizedCache, cached_bytes, drop_listeners, eviction_listeners
 
 
 class Thing:
@@ -130,6 +131,30 @@ def evicted_values_need_no_pass() -> None:
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
+def the_literals_of_long_statements_need_no_pass() -> None:
+    from dsdb.sql.bind.statements.text_cache import parse_text
+
+    forms = ["INSERT INTO t VALUES (1, '{}') ON CONFLICT DO NOTHING", "UPDATE t SET a = '{}'", "EXPLAIN SELECT md5('{}')"]
+
+    async def main() -> None:
+        collector = GarbageCollector()
+        drop_listeners.append(collector.note_dropped)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(collector.run)
+            await trio.sleep(0.1)
+            tracemalloc.start()
+            statements = [parse_text(form.format("x" * 2**20)) for form in forms * 5]
+            gc.freeze()  # as when they wait on a busy node
+            del statements
+            await trio.sleep(1.1)
+            assert (collector.passes, tracemalloc.get_traced_memory()[0] // 2**20) == (0, 0), tracemalloc.get_traced_memory()
+            nursery.cancel_scope.cancel()
+
+    for form in forms:
+        parse_text(form)  # loads the parser
+    trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+
+
 def a_growing_cache_needs_no_pass_but_garbage_beside_it_does() -> None:
     vars(garbage_collector)["REST_S"] = 1e-6
 
@@ -206,6 +231,7 @@ CHECKS = {
         a_long_chain_of_dead_cycles_is_freed_in_small_steps,
         a_cache_that_evicts_cycles_stays_level_and_collections_stay_small,
         evicted_values_need_no_pass,
+        the_literals_of_long_statements_need_no_pass,
         a_growing_cache_needs_no_pass_but_garbage_beside_it_does,
         other_threads_build_and_change_objects_during_passes,
         listing_ends_if_other_code_collects_the_frozen_objects,

@@ -19,7 +19,7 @@ from dsdb.sql.bind.literal_parameters import literal_nodes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
-from dsdb.sql.resources.sized_cache import SizedCache
+from dsdb.sql.resources.sized_cache import DropNotice, SizedCache
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, offsets_of, scan
 
 TEXTS_MAX = 2_048
@@ -100,7 +100,7 @@ def is_cached(statement: ParsedStatement) -> bool:
 
 def parse_text(text: str) -> ParsedText:
     """Parse a text for the cache.  Raises as `parse_statements` does."""
-    statements = tuple(parse_statements(text))
+    statements = tuple(map(_with_drop_notice, parse_statements(text)))
     is_bulk = any(statement.cell_rows > 1 for statement in statements)
     if is_bulk or len(text) > SCANNED_CHARS_MAX or any(map(catalog_change, statements)) or not 0 < len(scan(text)[1]) < LITERALS_MAX:
         return ParsedText(statements, None)
@@ -109,6 +109,11 @@ def parse_text(text: str) -> ParsedText:
     except SqlError:
         return ParsedText(statements, None)  # the binder reports the error of a cell
     return ParsedText(statements, _template(text, general))
+
+
+def _with_drop_notice(statement: ParsedStatement) -> ParsedStatement:
+    is_long = len(statement.text) > SCANNED_CHARS_MAX
+    return msgspec.structs.replace(statement, drop_notice=DropNotice(statement.tree)) if is_long else statement
 
 
 def _template(text: str, statements: tuple[ParsedStatement, ...]) -> Template | None:
