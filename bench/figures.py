@@ -115,7 +115,7 @@ def measure(steps: Sequence[Step], folder: Path, commit: str) -> dict[str, Figur
 
 @click.command()
 def main() -> None:
-    """Measure the figures of the manual.  It takes about 90 minutes on two cores, which nothing else may use."""
+    """Measure the figures of the manual.  It takes over two hours on two cores, which nothing else may use."""
     end_servers_on_sigterm()
     if (commit := current_commit()).endswith("+"):
         raise click.ClickException("dsdb has uncommitted changes, and figures belong to a commit")
