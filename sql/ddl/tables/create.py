@@ -19,7 +19,7 @@ from dsdb.sql.bind.definitions.partitions import check_partitioned, with_partiti
 from dsdb.sql.bind.definitions.row_ttl import with_ttl
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.not_nulls import with_fixed_names
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
@@ -74,7 +74,13 @@ async def new_table(create: CreateTable, schema_id: int, editor: CatalogEditor, 
         is_unlogged=create.is_unlogged,
     )
     if create.definition.late_defaults:
-        table = create.definition.with_late_defaults(table, binder.for_catalog(editor.catalog.changed(editor.changes)))
+        # Binding checks the rights on the new sequences, which get their owner only after the edit.
+        owned = {
+            key: (old, msgspec.structs.replace(new, owner_id=binder.access.role.role_id))
+            for key, (old, new) in editor.changes.items()
+            if isinstance(new, SequenceDescriptor) and new.sequence_id in ids
+        }
+        table = create.definition.with_late_defaults(table, binder.for_catalog(editor.catalog.changed({**editor.changes, **owned})))
     table = table if create.partition_by is None else with_partition_key(table, create.partition_by, binder.for_catalog(editor.catalog))
     table = with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog)
     for source in create.like:
