@@ -42,7 +42,7 @@ SHARED_BUFFERS_MIB = 2 * CACHE_MIB + 64
 RATE_GOAL, PROBE_GOAL = 0.7, 2.0
 """With 1 ms for a read, as multiples of the figures without a delay."""
 TRIES = 5
-"""For each round that counts.  A node that has just started may have background work for a while."""
+"""The most tries for each round.  A node that has just started may have background work for a while."""
 USUAL_OPTIONS = ("delays_ms", "orders", "documents", "unfolded", "clients", "seconds", "rounds")
 """Figures are kept only if these have their defaults."""
 PROBE_PAUSE_S = 0.005

@@ -97,7 +97,7 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     partition: str | None = None
     """The token after READ PARTITION."""
     drop_notice: object = None
-    """Of a long text: makes the garbage collector examine the tree once the statement and its copies are dropped."""
+    """A long statement has a `DropNotice`, so that the garbage collector frees its tree soon after its last use."""
 
     @property
     def is_query_or_write(self) -> bool:

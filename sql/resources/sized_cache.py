@@ -1,6 +1,7 @@
 """A cache that is limited by the estimated size of its values, and evicts the oldest first.
 
 Large values, such as plans of statements that list many keys, are evicted before all others while they fill more than half of the cache.
+The garbage collector learns of evicted values through listeners, and of values that no cache stores through a `DropNotice`.
 """
 
 from collections.abc import Callable, Iterator
@@ -27,7 +28,7 @@ def cached_bytes() -> int:
 
 
 class DropNotice:
-    """Tells the listeners when its last holder drops it.  For a cyclic value that is too large for a cache."""
+    """Passes a value to `drop_listeners` when the last reference to this notice is gone."""
 
     __slots__ = ("_value",)
 
