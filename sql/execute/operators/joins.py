@@ -119,12 +119,13 @@ class _Lookup:
             size = min(RUNS_MAX, LOOKED_UP_ROWS_MAX // count)
             if min(self._expected, count) > 2 * wanted:
                 count, size = self._limit or min(count, max(wanted, SPAN_ROWS_MIN)), 1
-        matches = max(min(self._expected, count), 1)
-        if count > self._reader.rows_max or len(rows) * matches > self._reader.rows_max:
-            rows_max = self._reader.fitting(ALL, run)
-            count, size = self._limit or min(count, rows_max), max(min(size, int(rows_max / matches)), 1)
-        for at in range(0, len(rows), size):
-            part = rows[at : at + size]
+        matches, end = max(min(self._expected, count), 1), 0
+        while end < len(rows):
+            rows_max = self._reader.rows_max
+            if count > rows_max or len(rows) * matches > rows_max:
+                rows_max = self._reader.fitting(ALL, run)
+            part = rows[end : end + max(min(size, int(rows_max / matches)), 1)]
+            end += len(part)
             if run.meter.spend(int(len(part) * RUN_COST)):
                 await run.pause()
             places = await run_in_thread(self._find, part, run.values) if run.meter.is_heavy else self._find(part, run.values)
@@ -133,7 +134,7 @@ class _Lookup:
             if self._is_point:
                 wanted = await consume(await self._by_keys(part, places, run))
             else:
-                wanted = await self._by_spans(part, places, count, run, consume, wanted)
+                wanted = await self._by_spans(part, places, self._limit or min(count, rows_max), run, consume, wanted)
             if wanted <= 0:
                 break
         return wanted
