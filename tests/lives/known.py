@@ -1,11 +1,12 @@
 """The known differences between dsdb and PostgreSQL, each with its reason.  A fault never belongs here: mend it.
 
-The generator avoids seven more, as their results cannot be compared:
+The generator avoids eight more, as their results cannot be compared:
 - Numbers that a failed write took from a sequence, or that a crash lost: the databases stop elsewhere.  `\\align_sequences` follows.
 - Errors in a WHERE: whether a row is tested depends on the plan.  Conditions cannot fail.
 - New types of generated columns that round: dsdb computes the values again, and PostgreSQL casts the rounded ones.
 - A sequence between RESTART WITH and the first nextval: a backup has only the next value, and restores the one before it as called.
 - `IN (SELECT … LIMIT 2 FOR UPDATE)` in a write: PostgreSQL may run the sub-query for each row, and then changes more than two.
+- A domain as the argument of a polymorphic aggregate: dsdb returns an array of the base type, as released versions did.
 - REVOKE from an owner: dsdb warns that owners keep all rights.
 - Objects that temporary ones of other sessions use: only its own session knows a temporary object, so it prevents no DROP.
 """

@@ -33,11 +33,12 @@ def aggregate_in_query(draw: Draw) -> Iterator[str]:
     name, source = signature.partition("(")[0], draw.name(table)
     yield _MIX
     yield f"CREATE OR REPLACE AGGREGATE {signature} {_AGGREGATES[signature]}"
-    call = f"{name}({draw.maybe('DISTINCT ')}{column} ORDER BY {column}){draw.maybe(f' FILTER (WHERE {column} > 1)')}"
+    value = f"{column}::int" if column.is_domain and "anycompatible" in signature else column
+    call = f"{name}({draw.maybe('DISTINCT ')}{value} ORDER BY {value}){draw.maybe(f' FILTER (WHERE {column} > 1)')}"
     query = draw.one(
         f"SELECT {call} AS whole, count(*) AS n FROM {source}",
         f"SELECT {column} % 2 AS parity, {call} AS whole FROM {source} GROUP BY ROLLUP ({column} % 2)",
-        f"SELECT {column}, {name}({column}) OVER (ORDER BY {column}) AS running FROM {source}",
+        f"SELECT {column}, {name}({value}) OVER (ORDER BY {column}) AS running FROM {source}",
     )
     is_view = len(draw.schema.of_kind("vm")) < VIEWS_MAX and draw.chance(0.4)
     yield f"CREATE VIEW {draw.new_name()} AS {query}" if is_view else query
