@@ -426,13 +426,14 @@ _WINDOW_CLAUSES = ("partition_by", "order", "spec")
 
 
 def inline_windows(select: exp.Select, check: Callable[[exp.Expr], object]) -> exp.Select:
-    """Replace all references to named windows in a SELECT, in place.  check: binds an expression of an unused definition.
+    """Return a copy of a SELECT without references to named windows.  check: binds an expression of an unused definition.
 
     Raises: UndefinedObjectError, WindowingError.
 
     `OVER w` gets the definition of w.  `OVER (w …)` and `WINDOW v AS (w …)` get it with further clauses.  Unused definitions are bound too,
     so that their errors are reported.
     """
+    select = copy_of(select)
     defined: dict[str, exp.Window] = {}
     for window in select.args.get("windows") or ():
         if window.this.name in defined:

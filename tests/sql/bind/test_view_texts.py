@@ -2,6 +2,7 @@
 
 import trio
 
+import dsdb
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
 
@@ -51,3 +52,14 @@ def test_a_shown_view_is_a_fixed_point() -> None:
         trio.run(check)
     finally:
         database.close()
+
+
+def test_a_view_keeps_its_named_windows_when_read_committed_binds_it_twice() -> None:
+    query = "SELECT sum(a) OVER w AS s, min(a) OVER (w ROWS 1 PRECEDING) AS m FROM t WINDOW w AS (ORDER BY a)"
+    with dsdb.connect(autocommit=True) as client:
+        client.execute("SET isolation_mode = 'postgres'; SET default_transaction_isolation = 'read committed'")
+        client.execute("CREATE TABLE t (a int)")
+        client.execute(f"CREATE VIEW v AS {query}")
+        [(text,)] = client.execute("SELECT pg_get_viewdef('v')").fetchall()
+    assert "OVER w AS s" in text
+    assert "OVER (w ROWS 1 PRECEDING)" in text
