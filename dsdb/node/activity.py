@@ -224,8 +224,8 @@ class Activity:
                 strength=LockStrength(entry.mode),
                 waiting_strengths=tuple([LockStrength(mode) for _, mode in entry.waiting]),
             )
-            # If the answer is cut, it keeps the locks that others wait for.
-            for range_id, entry in sorted(self._store.locks(), key=lambda found: not found[1].waiting)
+            # One more row tells that the answer is cut.  It then keeps the locks that others wait for.
+            for range_id, entry in sorted(self._store.locks(ROWS_MAX + 1), key=lambda found: not found[1].waiting)
         ]
 
     def _waits(self) -> list[WaitInfo]:

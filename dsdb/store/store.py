@@ -14,6 +14,7 @@ Invariants:
 
 import logging
 import random
+import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import NoReturn
 
@@ -542,9 +543,9 @@ class Store(LoopEvents):
         is_live = store_id == self._context.store_id or (store_id is not None and self._context.liveness.promises(store_id))
         return store_id if is_live else None
 
-    def locks(self) -> list[tuple[RangeId, LockEntry]]:
-        """Return the row locks held at this store's leaseholders, by range and key.  Times are those of the store's clock."""
-        return list_locks(list(self._replicas.values()))
+    def locks(self, keys_max: int = sys.maxsize) -> list[tuple[RangeId, LockEntry]]:
+        """Return the row locks held at this store's leaseholders (`list_locks`).  Times are those of the store's clock."""
+        return list_locks(list(self._replicas.values()), keys_max)
 
     def range_status(self, range_id: RangeId) -> ReplicaStatus | None:
         """Return the state of a replica here."""

@@ -21,10 +21,12 @@ Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease 
 """
 
 import math
+import sys
 from bisect import bisect_left, bisect_right, insort
 from collections import deque
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from enum import Enum
+from heapq import nsmallest
 from itertools import islice
 from typing import NamedTuple
 
@@ -666,11 +668,11 @@ class LockTable:
 
     # ---- Views ----
 
-    def entries(self) -> list[LockEntry]:
-        """Return all locks, in key order."""
+    def entries(self, keys_max: int = sys.maxsize) -> list[LockEntry]:
+        """Return the locks on the first `keys_max` keys, and all that claims wait for, in key order."""
         found = []
-        for key, holders in sorted(self._holders.items()):
+        for key in sorted({*nsmallest(keys_max, self._holders), *self._queues}):
             waiting = tuple([(claim.attempt, claim.mode) for claim in self._queues.get(key, ())])
-            holds = [(attempt, self._holds_of[attempt][key]) for attempt in holders]
+            holds = [(attempt, self._holds_of[attempt][key]) for attempt in self._holders[key]]
             found += [LockEntry(key, attempt, hold.mode, hold.taken_at, waiting) for attempt, hold in holds]
         return found

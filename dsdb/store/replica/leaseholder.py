@@ -181,7 +181,9 @@ def count_held(replicas: Sequence[Leaseholder]) -> dict[str, float]:
     }
 
 
-def list_locks(replicas: Sequence[Leaseholder]) -> list[tuple[RangeId, LockEntry]]:
-    """Return the row locks that are held, by range and key."""
-    served = sorted([(replica.range_id, replica) for replica in replicas if replica.has_served], key=lambda pair: pair[0])
-    return [(range_id, entry) for range_id, replica in served for entry in replica.locks.entries()]
+def list_locks(replicas: Sequence[Leaseholder], keys_max: int) -> list[tuple[RangeId, LockEntry]]:
+    """Return the row locks on about `keys_max` keys, and all that others wait for, by range and key."""
+    found: list[tuple[RangeId, LockEntry]] = []
+    for replica in sorted([replica for replica in replicas if replica.has_served], key=lambda replica: replica.range_id):
+        found += [(replica.range_id, entry) for entry in replica.locks.entries(max(keys_max - len(found), 0))]
+    return found

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from dsdb.kv.errors import Conflict, InvalidRequest, KvError, KvErrorDetail, LockNotAvailable, NotLeaseholder, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId
@@ -278,6 +279,27 @@ def test_nonsense_is_refused() -> None:
         for keys in ((), (B, A), (A, A)):
             assert isinstance(await refusal(client().lock(*keys)), InvalidRequest)
         assert isinstance(await refusal(client().lock(b"\x00")), RangeKeyMismatch)
+
+    on_one_store(body)
+
+
+def test_a_limited_list_of_locks_keeps_those_that_others_wait_for() -> None:
+    async def body(client: Callable[[], Client]) -> None:
+        one = client()
+        await one.store.serve(SplitRequest(TABLES, B, RangeId(9)))
+        await trio.sleep(5)
+        await one.lock(A)
+        await one.store.serve(replace(client().request(B, C), range_id=RangeId(9)))
+
+        def listed(keys_max: int) -> list[bytes]:
+            return [entry.key for _, entry in one.store.locks(keys_max)]
+
+        assert [listed(keys_max) for keys_max in (1, 2, 4)] == [[A], [A, B], [A, B, C]]
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(one.store.serve, replace(client().request(C), range_id=RangeId(9)))
+            await trio.sleep(0.01)
+            assert listed(1) == [A, C]
+            nursery.cancel_scope.cancel()
 
     on_one_store(body)
 
