@@ -73,6 +73,8 @@ class KvTransaction(TxnLockedReads, eq=False):
     """Whether a split or a new lease has ended its last commit."""
     _blocked: int = 0
     """Commits that have met a lock."""
+    _was_late: bool = False
+    """Whether a commit with notifications has missed the short deadline.  Each miss releases the locks, so it must not happen twice."""
     relies_on_locks: bool = False
     """A query has locked rows."""
     is_speculative: bool = False
@@ -294,8 +296,8 @@ class KvTransaction(TxnLockedReads, eq=False):
         return may_flush and len(self._buffer.by_key) > 1 and self._services.cleaner.traffic.has_company
 
     async def _commit_notifying(self, notifications: list[Notification], deadline: Timestamp | None, may_wait: bool) -> Timestamp:
-        limit_ms = FIRST_TRY_MS if self._flushed is None else COMMIT_MS
         while True:
+            limit_ms = COMMIT_MS if self._was_late or self._flushed is not None else FIRST_TRY_MS
             await self._raise_commit_ts()
             before_row = self._buffer.savepoint()
             try:
@@ -305,7 +307,7 @@ class KvTransaction(TxnLockedReads, eq=False):
                     raise
                 # The attempt has ended without effect.  Another one takes over its reads and writes (rule 41).
                 self._buffer.rollback_to(before_row)
-                self._start_ts, limit_ms = self.start_ts, COMMIT_MS
+                self._start_ts, self._was_late = self.start_ts, True
                 self.attempt, self._locks, self._is_committing = self._services.new_attempt(), None, False
             except (WriteBlockedError, CommitDisturbedError) as error:
                 # The key of the row has the deadline of this try, which a wait or a fail-over may outlast.

@@ -126,6 +126,33 @@ def test_a_commit_that_misses_its_first_deadline_is_repeated(monkeypatch: pytest
     simulate(body)
 
 
+def test_a_late_commit_that_has_waited_for_a_lock_keeps_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    # Each missed deadline releases the locks, so two slow commits would pass a row between them forever.
+    monkeypatch.setattr(transaction, "FIRST_TRY_MS", -1)
+    commit, limits = sending.NotificationSender.commit, []
+
+    async def body(hosts: Hosts) -> None:
+        (host,) = await cluster(hosts, 1)
+        ann, bob = await connect(hosts, host), await connect(hosts, host)
+
+        async def after_bob_locks(sender, txn, notifications, deadline, limit_ms):
+            limits.append(limit_ms)
+            if len(limits) == 2:
+                await run(bob, "BEGIN; SELECT FROM t WHERE id = 1 FOR UPDATE")
+            return await commit(sender, txn, notifications, deadline, limit_ms)
+
+        await run(ann, "LISTEN a", "CREATE TABLE t (id INT PRIMARY KEY, n INT)", "INSERT INTO t VALUES (1, 0)")
+        await run(ann, "BEGIN; UPDATE t SET n = n + 1 WHERE id = 1; NOTIFY a")
+        monkeypatch.setattr(sending.NotificationSender, "commit", after_bob_locks)
+        await ann.stream.send_all(query("COMMIT"))
+        assert not await heard(ann, 0.5)
+        await run(bob, "ROLLBACK")
+        assert "A a" in await heard(ann)
+        assert limits == [-1, sending.COMMIT_MS, sending.COMMIT_MS]
+
+    simulate(body)
+
+
 def test_a_schema_change_that_commits_again_after_a_lease_move_is_heard(monkeypatch: pytest.MonkeyPatch) -> None:
     commit_writes = transaction.KvTransaction._commit_writes
 
