@@ -82,6 +82,16 @@ SELECT span(DISTINCT 1);
 ---
 42809 DISTINCT specified, but span is not an aggregate function
 
+SELECT span(DISTINCT true ORDER BY true);
+---
+42883 function span(boolean) does not exist
+hint: No function matches the given name and argument types. You might need to add explicit type casts.
+
+SELECT public.absent(1 ORDER BY 1);
+---
+42883 function public.absent(integer) does not exist
+hint: No function matches the given name and argument types. You might need to add explicit type casts.
+
 SELECT span(1) OVER ();
 ---
 42809 OVER specified, but the function is neither a window function nor an aggregate

@@ -114,15 +114,14 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
         return list(node.expressions)
     modified = next((each for each in node.expressions if isinstance(each, exp.Distinct | exp.Order | exp.Star)), None)
     has_built_in = is_plain and is_built_in(parts[-1])
-    if modified is None or any(each.aggregate is not None for each in routines):
-        found = _resolve(parsed_call(node), routines, binder, has_built_in=has_built_in, is_procedure=False)
-        if not isinstance(found, ResolvedCall):
-            # An aggregate binds its arguments again, in a context without aggregates.
-            return list(node.expressions) if modified is not None or is_aggregate_name(parts[-1]) else found
-        if modified is None or found.call.routine.aggregate is not None:
-            return found
-    elif has_built_in:
+    if modified is not None and has_built_in and all(each.aggregate is None for each in routines):
         return list(node.expressions)
+    found = _resolve(parsed_call(node), routines, binder, has_built_in=has_built_in, is_procedure=False)
+    if not isinstance(found, ResolvedCall):
+        # An aggregate binds its arguments again, in a context without aggregates.
+        return list(node.expressions) if modified is not None or is_aggregate_name(parts[-1]) else found
+    if modified is None or found.call.routine.aggregate is not None:
+        return found
     words = f"{parts[-1]}(*)" if isinstance(modified, exp.Star) else "ORDER BY" if isinstance(modified, exp.Order) else "DISTINCT"
     raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=position_of(node))
 
