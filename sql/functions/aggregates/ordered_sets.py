@@ -42,6 +42,9 @@ def duckdb_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str
     value, key, direction, type_, clause = ordered
     if type_.plain == INTERVAL and DUCKDB_NAMES[name] == "percentile_cont":
         return python_percentiles(name, fractions, ordered, array_of(INTERVAL) if name.isupper() else INTERVAL)
+    if DUCKDB_NAMES[name] == "percentile_disc" and _has_nested_intervals(type_):
+        # DuckDB's percentiles order these field by field, which puts 720 hours before 1 day.
+        return python_percentiles(name, fractions, ordered, array_of(type_) if name.isupper() and type_.is_row else type_)
     if key == value:
         return f"{DUCKDB_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
     if name == "mode":
@@ -52,6 +55,11 @@ def duckdb_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str
     pair = f"(CASE WHEN {value} IS NOT NULL THEN struct_pack(k := {key}, v := {value}) END)"
     chosen = duckdb_ordered_set(name, fractions, ordered._replace(value=pair, key=pair))
     return duckdb_collected(f"list_transform({chosen}, lambda pair: pair.v)", type_) if name.isupper() else f"struct_extract({chosen}, 'v')"
+
+
+def _has_nested_intervals(type_: SqlType) -> bool:
+    parts = [type_.element] if type_.element is not None else () if type_.fields is None else type_.fields.types
+    return any(part.plain == INTERVAL or _has_nested_intervals(part) for part in parts)
 
 
 def duckdb_percentiles(name: str, fractions: Array, ordered: OrderedValues, result: SqlType) -> str:

@@ -52,3 +52,30 @@ a | rank
 2 | 3
 NULL | 7
 SELECT 3
+
+# Intervals in arrays and rows are ordered by their lengths.
+CREATE TYPE period AS (length interval);
+---
+CREATE TYPE
+
+CREATE TABLE periods AS SELECT ARRAY[i] AS a, ROW(i)::period AS r, i FROM unnest('{720 hours,1 day,2 days,2 months,NULL}'::interval[]) i;
+---
+SELECT 5
+
+SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY a) AS a, percentile_disc(0.5) WITHIN GROUP (ORDER BY r) AS r,
+  percentile_disc(0.25) WITHIN GROUP (ORDER BY i) AS i, percentile_disc(0.5) WITHIN GROUP (ORDER BY a DESC) FILTER (WHERE i > '1 day') AS down
+FROM periods;
+---
+a | r | i | down
+{720:00:00} | (720:00:00) | 1 day | {720:00:00}
+SELECT 1
+
+# PostgreSQL differs: it refuses an array of fractions for arrays.
+SELECT percentile_disc(ARRAY[0, 0.5, NULL]) WITHIN GROUP (ORDER BY r) AS r, percentile_disc(NULL::float8) WITHIN GROUP (ORDER BY a) AS a,
+  percentile_disc(ARRAY[0, 0.5]) WITHIN GROUP (ORDER BY a) AS arrays, percentile_disc(0) WITHIN GROUP (ORDER BY r) FILTER (WHERE false) AS none,
+  percentile_disc(0) WITHIN GROUP (ORDER BY (i, 1)) AS anonymous
+FROM periods;
+---
+r | a | arrays | none | anonymous
+{"(\"1 day\")",(720:00:00),NULL} | NULL | {{"1 day"},{720:00:00}} | NULL | ("1 day",1)
+SELECT 1
