@@ -26,6 +26,8 @@ CREATE TABLE k (i int, n numeric, x text, v varchar, c char(2), s timestamp, o b
 ALTER TABLE k ADD CHECK ((i, n) = (1, 2) AND o);
 ALTER TABLE k ADD CHECK (NOT (x SIMILAR TO 'a%') OR x NOT SIMILAR TO 'b' OR NOT (x SIMILAR TO 'c' ESCAPE '!'));
 ALTER TABLE k ADD CHECK (NOT (x LIKE 'd' ESCAPE '!') OR x NOT LIKE 'e' ESCAPE '!');
+ALTER TABLE k ADD CHECK (NOT (v IN ('a', 'b')) OR v NOT IN ('c', 'd') OR NOT (x IN ('e', 'f')) OR NOT (v IN ('g')));
+ALTER TABLE k ADD CHECK (NOT (i IN (i, n)) OR NOT (x IN (x, x)));
 CREATE VIEW w AS SELECT i FROM k ORDER BY n::int, x::bigint, x::varchar(5), v::text, c::text, o::text, i::text, j::int, s::date;
 CREATE VIEW w2 AS SELECT i FROM k ORDER BY x::name, a::bigint[], i::oid, i::bool, i::numeric;
 CREATE FUNCTION unchanged() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';

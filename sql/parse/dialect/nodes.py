@@ -146,6 +146,11 @@ def is_from_item(node: exp.Expr) -> bool:
     return isinstance(node, exp.Table)
 
 
+def is_not_in(node: exp.In) -> bool:
+    """Tell whether a node was written as `a NOT IN …`, which has the same tree as `NOT (a IN …)`."""
+    return isinstance(node.parent, exp.Not) and not HAS_PARENTHESES.is_on(node)
+
+
 def without_parentheses(node: exp.Expr) -> exp.Expr:
     """Return an expression without the parentheses around it.  Those of a sub-query stay."""
     while isinstance(node, exp.Paren):

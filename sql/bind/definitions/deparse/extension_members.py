@@ -32,7 +32,7 @@ from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, choose
-from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, symbol_of, without_parentheses
+from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, is_not_in, symbol_of, without_parentheses
 from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
@@ -118,7 +118,7 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
 
 def _is_always_written_out(node: exp.Expr) -> bool:
     if isinstance(node, exp.In):
-        return not isinstance(node.parent, exp.Not) and all(isinstance(each, exp.Column) for each in node.iter_expressions())
+        return not is_not_in(node) and all(isinstance(each, exp.Column) for each in node.iter_expressions())
     if isinstance(node, exp.EQ | exp.NEQ):
         return bool(_fields(node.expression)) and not any(
             _fields(each) or each.is_star for each in _fields(node.this) + _fields(node.expression)

@@ -25,7 +25,7 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, FunctionKind, choose
-from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, XmlCall, without_parentheses
+from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, XmlCall, is_not_in, without_parentheses
 from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, find, find_all, walk
 from dsdb.sql.parse.type_names import KNOWN_TYPE, type_node
 from dsdb.sql.types.builtin.integers import NUMBERS
@@ -315,7 +315,7 @@ def _put_array_of_texts(node: exp.In) -> None:
     """Turn a VARCHAR IN some literals into the comparison with an array that PostgreSQL makes of it."""
     items = exp.Paren(this=exp.Array(expressions=[exp.Cast(this=item.this, to=type_node(VARCHAR)) for item in node.expressions]))
     left, array = exp.Cast(this=node.this, to=type_node(TEXT)), exp.Cast(this=items, to=type_node(array_of(TEXT)))
-    if isinstance(node.parent, exp.Not):
+    if node.parent is not None and is_not_in(node):
         node.parent.replace(exp.NEQ(this=left, expression=exp.All(this=array)))
     else:
         node.replace(exp.EQ(this=left, expression=exp.Any(this=array)))
