@@ -205,7 +205,7 @@ GRAMMAR: dict[str, list[str]] = {
         "$real::float8",
         "ceil($float8)",
         "$int4 * 1.5::float8",
-        "exp(least($float8, 3))",
+        "exp(greatest(least($float8, 3), -700))",
         "ln(abs($float8) + 1)",
         "power($float8, 2)",
         "cbrt($float8)",
