@@ -110,7 +110,7 @@ class FlushedWrites:
         self._cleaner = cleaner
         self._heartbeats = heartbeats
         self._limits = limits
-        self._has_ended = False
+        self._has_ended = self._is_given_up = False
 
     def sender(self) -> Sender:
         """Return a sender with a full budget for one operation."""
@@ -166,6 +166,12 @@ class FlushedWrites:
             raise port_error(self.refusal)
         if self.is_lost or self.is_broken:
             raise TransactionRetryError("some of what the transaction wrote could not be stored")
+
+    async def check_not_aborted(self) -> None:
+        """Raise TransactionRetryError if others have aborted the transaction, whose reads may then miss its intents.  Raises KvError."""
+        if self._has_record and not self._is_given_up:
+            async with self._record_lock:
+                await self._begin()
 
     def _check_limits(self, layers: Sequence[Layer], marks: Sequence[int]) -> None:
         if len(marks) > MARKS_MAX:
@@ -296,7 +302,7 @@ class FlushedWrites:
 
     def abort_later(self) -> trio.Event:
         """Abort the transaction in the background.  Return an event that is set when others no longer take it for running."""
-        is_recorded = trio.Event()
+        is_recorded, self._is_given_up = trio.Event(), True
         if self._has_ended:
             is_recorded.set()
         else:

@@ -231,11 +231,13 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def check_locks(self, savepoint: int | None) -> None:
         """Make the commit's checks of locked rows now; see `dsdb.sql.ports.transactions.Transaction.check_locks`."""
-        if self._weak is not None and (checks := self._weak.checks.of_keys_before(savepoint)):
-            try:
+        try:
+            if self._flushed is not None:
+                await self._flushed.check_not_aborted()
+            if self._weak is not None and (checks := self._weak.checks.of_keys_before(savepoint)):
                 await validation.refresh(self._sender, self.attempt, checks, await self._sender.fresh())
-            except KvError as error:
-                raise self.port_error(error) from error
+        except KvError as error:
+            raise self.port_error(error) from error
 
     async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         """Commit; see `dsdb.sql.ports.transactions.Transaction.commit`.
