@@ -108,6 +108,36 @@ def test_a_rewrite_that_two_nodes_run_takes_effect_once() -> None:
     run(scenario)
 
 
+@pytest.mark.parametrize("meanwhile", ["SELECT 1", "TRUNCATE t"])
+def test_a_statement_fails_if_another_node_has_begun_to_undo_its_change(meanwhile: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    do_all, advance = OnlineChange._do_all, OnlineChange._advance
+
+    async def scenario(one: Client, two: Client) -> None:
+        async def after_the_other_node(change: OnlineChange, *arguments: Any) -> None:
+            if not change._is_own:
+                await do_all(change, *arguments)
+                return
+            with other_node:
+                await take_over(two)
+            await two.run(meanwhile)
+
+        async def stop_when_reverting(change: OnlineChange) -> Any:
+            position = await advance(change)
+            if not change._is_own and position.table.pending[0].is_reverting:
+                other_node.cancel()
+                await trio.lowlevel.checkpoint()
+            return position
+
+        other_node = trio.CancelScope()
+        monkeypatch.setattr(OnlineChange, "_do_all", after_the_other_node)
+        monkeypatch.setattr(OnlineChange, "_advance", stop_when_reverting)
+        assert (await one.fail("ALTER TABLE t ADD UNIQUE (a) DEFERRABLE")).sqlstate == "23505"
+        assert other_node.cancelled_caught
+        assert [index.name for index in (await table_of(one)).indexes] == ["old", "old_unique"]
+
+    run(scenario)
+
+
 def test_one_node_adopts_a_job_and_its_former_owner_stops() -> None:
     async def scenario(one: Client, two: Client) -> None:
         await abandon(REWRITE, one, two)

@@ -6,6 +6,7 @@
 
 Invariants:
 - The catalogue says how far the change has come.  So any node can continue it, and two that do so at the same time do no harm.
+- The statement of a change that is undone fails, whichever node has begun to undo it.
 - A transient failure, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
   undone whole.  Once no work is left, it cannot be cancelled any more.
 - In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`core.locks`).
@@ -267,6 +268,9 @@ class OnlineChange:
         pending = None if table is None else _pending(table, self._job.job_id)
         if table is None or pending is None:
             return _Position(table, is_over=True)
+        if pending.is_reverting and self._failure is None:
+            # Another node has begun to undo the change, and this one may publish its last version.
+            self._failure = _error_of(await schema_job(self._services.begin(), self._job.job_id) or self._job)
         if self._failure is not None and not pending.is_reverting:
             if self._is_stuck or pending.whole is not None or has_work(table, decode_target(pending.target)):
                 pending = msgspec.structs.replace(pending, is_reverting=True)
@@ -414,9 +418,11 @@ class OnlineChange:
         if stored is None:
             return  # it has ended here, in an attempt whose outcome was not known at first
         if not stored.state.has_ended:
-            # DROP ends the change, TRUNCATE completes it.
+            # DROP ends the change.  TRUNCATE completes it, or its way back.
             if table is None:
                 self._failure = UndefinedTableError("the table was dropped before its change was complete")
+            elif stored.state is JobState.REVERTING:
+                self._failure = self._failure or _error_of(stored)
             state = JobState.SUCCEEDED if self._failure is None else self._result()
             stored = self._described(state)
             put_job(txn, stored)
