@@ -15,12 +15,14 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
+from dsdb.sql.ddl.core.locks import JobLocks
 from dsdb.sql.ddl.tables import rewrite
 from dsdb.sql.ddl.tables.online import online_change
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change
 from dsdb.sql.ddl.tables.online.statement_job import StatementJob
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
+from dsdb.sql.ports.transactions import RangeUnavailableError
 from tests.sql.conformance import telling
 from tests.sql.ddl.test_ddl_transactions import Client
 from tests.sql.ddl.test_online_changes import at_each_version, run
@@ -134,6 +136,40 @@ def test_a_statement_fails_if_another_node_has_begun_to_undo_its_change(meanwhil
         assert (await one.fail("ALTER TABLE t ADD UNIQUE (a) DEFERRABLE")).sqlstate == "23505"
         assert other_node.cancelled_caught
         assert [index.name for index in (await table_of(one)).indexes] == ["old", "old_unique"]
+
+    run(scenario)
+
+
+def test_a_change_goes_on_after_an_outage_during_its_request_for_locks(monkeypatch: pytest.MonkeyPatch) -> None:
+    take = JobLocks.take
+
+    async def fail_once(_: JobLocks) -> None:
+        monkeypatch.setattr(JobLocks, "take", take)
+        raise RangeUnavailableError("no quorum")
+
+    async def scenario(one: Client, two: Client) -> None:
+        monkeypatch.setattr(JobLocks, "take", fail_once)
+        await one.run("CREATE UNIQUE INDEX new ON t (b, id)")
+        assert JobLocks.take is take
+        assert "new" in [index.name for index in (await table_of(two)).indexes]
+
+    run(scenario)
+
+
+def test_the_outcome_of_an_adopted_change_is_unknown_during_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
+    do_all = OnlineChange._do_all
+
+    async def unreachable(*_: Any) -> None:
+        raise RangeUnavailableError("no quorum")
+
+    async def scenario(one: Client, two: Client) -> None:
+        async def leave_to_the_other_node(*_: Any) -> None:
+            monkeypatch.setattr(OnlineChange, "_do_all", do_all)
+            await take_over(two)
+            monkeypatch.setattr(online_change, "schema_job", unreachable)
+
+        monkeypatch.setattr(OnlineChange, "_do_all", leave_to_the_other_node)
+        assert (await one.fail("CREATE INDEX new ON t (b)")).sqlstate == "40003"
 
     run(scenario)
 

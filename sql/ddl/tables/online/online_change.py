@@ -48,7 +48,7 @@ from dsdb.sql.errors import (
     UndefinedTableError,
     UnknownOutcomeError,
 )
-from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.ports.transactions import PortError, RangeUnavailableError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.port_failures import to_sql_error
 from dsdb.sql.session.context.services import Services
@@ -232,7 +232,13 @@ class OnlineChange:
                         await trio.sleep(_PAUSE_S)
                     self._failure = self._failure or error
         if not self._is_ending:
-            await self._learn_outcome(position.table)
+            try:
+                await self._learn_outcome(position.table)
+            except PortError as error:
+                if not self._is_own:
+                    raise
+                self._left = f"the outcome of the change is not known: {error}"
+                return
         self._is_over = True
 
     # ---- Versions ----
@@ -324,7 +330,10 @@ class OnlineChange:
         for work in works:
             await self._do(work, table)
         if self._locks is not None and not pending.is_reverting and _fails_writers(table, pending):
-            await self._locks.take()
+            try:
+                await self._locks.take()
+            except RangeUnavailableError as error:
+                raise CannotConnectNowError(f"the table cannot be locked: {error}") from error
         self._done.update(works)
         await self._look_for_cancel()
 
