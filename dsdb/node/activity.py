@@ -224,7 +224,7 @@ class Activity:
                 strength=LockStrength(entry.mode),
                 waiting_strengths=tuple([LockStrength(mode) for _, mode in entry.waiting]),
             )
-            # One more row tells that the answer is cut.  It then keeps the locks that others wait for.
+            # The extra row shows whether the list is truncated.  Locks that others wait for come first, so they stay.
             for range_id, entry in sorted(self._store.locks(ROWS_MAX + 1), key=lambda found: not found[1].waiting)
         ]
 

@@ -110,7 +110,9 @@ class FlushedWrites:
         self._cleaner = cleaner
         self._heartbeats = heartbeats
         self._limits = limits
-        self._has_ended = self._is_given_up = False
+        self._has_ended = False
+        self._is_given_up = False
+        """Whether this node has begun to abort the transaction."""
 
     def sender(self) -> Sender:
         """Return a sender with a full budget for one operation."""
@@ -302,7 +304,8 @@ class FlushedWrites:
 
     def abort_later(self) -> trio.Event:
         """Abort the transaction in the background.  Return an event that is set when others no longer take it for running."""
-        is_recorded, self._is_given_up = trio.Event(), True
+        self._is_given_up = True
+        is_recorded = trio.Event()
         if self._has_ended:
             is_recorded.set()
         else:

@@ -43,7 +43,7 @@ def duckdb_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str
     if type_.plain == INTERVAL and DUCKDB_NAMES[name] == "percentile_cont":
         return python_percentiles(name, fractions, ordered, array_of(INTERVAL) if name.isupper() else INTERVAL)
     if DUCKDB_NAMES[name] == "percentile_disc" and _has_nested_intervals(type_):
-        # DuckDB's percentiles order these field by field, which puts 720 hours before 1 day.
+        # DuckDB's percentiles order nested intervals field by field, which puts 720 hours before 1 day.
         return python_percentiles(name, fractions, ordered, array_of(type_) if name.isupper() and type_.is_row else type_)
     if key == value:
         return f"{DUCKDB_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"

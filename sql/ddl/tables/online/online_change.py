@@ -6,7 +6,7 @@
 
 Invariants:
 - The catalogue says how far the change has come.  So any node can continue it, and two that do so at the same time do no harm.
-- The statement of a change that is undone fails, whichever node has begun to undo it.
+- If any node undoes a change, its statement fails.
 - A transient failure, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
   undone whole.  Once no work is left, it cannot be cancelled any more.
 - In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`core.locks`).
@@ -427,7 +427,7 @@ class OnlineChange:
         if stored is None:
             return  # it has ended here, in an attempt whose outcome was not known at first
         if not stored.state.has_ended:
-            # DROP ends the change.  TRUNCATE completes it, or its way back.
+            # DROP ends the change.  TRUNCATE completes it, or finishes undoing it.
             if table is None:
                 self._failure = UndefinedTableError("the table was dropped before its change was complete")
             elif stored.state is JobState.REVERTING:
