@@ -58,7 +58,7 @@ if TYPE_CHECKING:
 
 prefer_sources()
 
-__version__ = "0.6.0"
+__version__ = "0.7.0.dev0"
 
 apilevel = "2.0"
 threadsafety = 2

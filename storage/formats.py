@@ -24,16 +24,16 @@ Since version 6, large values are stored apart from their rows.
 Since version 2 of BACKUP, a backup has descriptors in place of SQL statements.
 """
 
-STORE = 6
+STORE = 7
 BLOCK = 3
 STORE_KEY = 1
 DUMP = 2
 BACKUP = 2
-CLUSTER = 6
+CLUSTER = 7
 RPC = 1
 PROTOCOL = 1
 
-CLUSTER_OF_LAST_RELEASE = 5
+CLUSTER_OF_LAST_RELEASE = 6
 """Nodes of this version serve beside those of the last release, but only in a cluster of this format.  Older clusters upgrade with all
 nodes stopped (`in_effect`)."""
 

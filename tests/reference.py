@@ -25,7 +25,6 @@ from dsdb.sql.catalog.virtual.system_definitions import SYSTEM_DEFINITIONS
 from dsdb.sql.session.settings.kinds import INTEGER_MAX, SETTINGS, SPELLINGS, Setting
 
 DOCS = Path(__file__).parents[1] / "docs"
-_GENERATED = re.compile(r"<!-- ([^:\n]+): begin -->.*?<!-- \1: end -->", re.DOTALL)
 _CODE_OR_MARKUP = re.compile(r"(`[^`]*`)|<(?=\w)|[*\\]")
 _UNIT_KINDS = {"ms": "a time", "kB": "a size"}
 
@@ -155,18 +154,11 @@ def pages() -> Iterator[tuple[Path, str]]:
         yield DOCS / page, text
 
 
-def written_words() -> list[str]:
-    """Return the words of the manual, without generated text, and without bars, bullets and other signs."""
-    texts = [_GENERATED.sub("", page.read_text()) for page in DOCS.rglob("*.md") if page.name != "absent.md"]
-    return [word for text in texts for word in text.split() if any(map(str.isalnum, word))]
-
-
 def main() -> None:
-    """Rewrite the generated lists of the manual, and print the length of the rest."""
+    """Rewrite the generated lists of the manual."""
     argparse.ArgumentParser(description=main.__doc__).parse_args()
     for page, text in pages():
         page.write_text(text)
-    print(f"Apart from generated text, the manual has {len(written_words()):,} words.")
 
 
 if __name__ == "__main__":

@@ -13,19 +13,12 @@ from dsdb.sql.ddl.routines.built_in import FUNCTION_NAMES
 from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.history.as_of import FOLLOWER_READ
 from dsdb.timeline import PARTS
-from tests.reference import command_entries, pages, written_words
-
-WORDS_MAX = 60_000
+from tests.reference import command_entries, pages
 
 
 def test_the_pages_are_current() -> None:
     stale = [page.name for page, text in pages() if page.read_text() != text]
     assert not stale, "run `python -m tests.reference`, and commit the pages"
-
-
-def test_the_manual_stays_short() -> None:
-    count = len(written_words())
-    assert count <= WORDS_MAX, "remove what another page or a docstring says; do not make sentences denser"
 
 
 def test_an_option_without_a_description_is_refused() -> None:

@@ -124,5 +124,5 @@ class TypeName(enum.IntEnum):
         return 1 + sum([self > last for last in LAST_TYPES])
 
 
-LAST_TYPES = (TypeName.UNKNOWN, TypeName.OIDVECTOR, TypeName.LTXTQUERY, TypeName.PG_LSN, TypeName.XID)
+LAST_TYPES = (TypeName.UNKNOWN, TypeName.OIDVECTOR, TypeName.LTXTQUERY, TypeName.PG_LSN, TypeName.XID, TypeName.QUERY_INT)
 """The last type of each released version.  A new type takes the next number, and so belongs to the next version."""

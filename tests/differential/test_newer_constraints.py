@@ -9,7 +9,6 @@ import trio
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.storage import formats
 from dsdb.testing.server import Server
 from tests.clients.install import find_newer
 from tests.differential.pg_dump import Tools, entries, new_database
@@ -62,32 +61,6 @@ def test_a_session_as_15_neither_sees_nor_meets_the_names() -> None:
         await database.run(session, "SET postgres_version = 18")
         await database.run(session, "ALTER TABLE t RENAME TO u")
         assert await shown(database, session, names) == "names\nt_a_not_null t_a_not_null1 t_c_not_null x\nSELECT 1"
-        database.close()
-
-    trio.run(run)
-
-
-def test_released_statements_do_not_need_cluster_version_6(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def run() -> None:
-        database, session = LocalDatabase(), SessionState()
-        with monkeypatch.context() as patch:
-            patch.setattr(formats, "CLUSTER", 5)
-            await database.found()
-        for statement in (
-            "SET postgres_version = 15",
-            "CREATE TABLE t (a int CONSTRAINT x NOT NULL, b int)",
-            "CREATE TABLE child (NOT NULL a) INHERITS (t)",
-            "CREATE TABLE copied (LIKE t INCLUDING ALL)",
-            "ALTER TABLE t ALTER b SET NOT NULL, ADD c int CONSTRAINT y NOT NULL",
-            "GRANT ALL ON t TO PUBLIC",
-            "ALTER TABLE t RENAME TO u",
-            "CREATE DOMAIN d AS int CONSTRAINT x NOT NULL",
-            "ALTER DOMAIN d RENAME TO e",
-            "SET postgres_version = 18",
-            "CREATE TABLE plain (a int PRIMARY KEY, b int NOT NULL)",
-        ):
-            await database.run(session, statement)
-        assert "\n5\n" in await shown(database, session, "SHOW CLUSTER SETTING version")
         database.close()
 
     trio.run(run)

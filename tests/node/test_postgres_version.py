@@ -10,7 +10,6 @@ import dsdb
 from dsdb.env import Address
 from dsdb.node import incidents
 from dsdb.node.node import Node
-from dsdb.storage import formats
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.test_statement_times import connect
 from tests.session.postgres_client import Client, query
@@ -108,33 +107,3 @@ def test_a_restored_database_warns_of_the_defaults_that_its_cluster_gave_it(tmp_
             'database "weaker" had isolation_mode strict, and now has postgres: '
             "ALTER DATABASE weaker SET isolation_mode = 'strict' changes it back"
         ]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("version", "text"),
-    [
-        (15, "SET CLUSTER SETTING postgres_version = 18"),
-        (15, "ALTER DATABASE defaultdb SET postgres_version = 18"),
-        (15, "ALTER TABLE t ADD CONSTRAINT kept NOT NULL a"),
-        (15, "BEGIN; CREATE TABLE u (a int, CONSTRAINT kept NOT NULL a); COMMIT"),
-        (15, "CREATE DOMAIN d AS int; ALTER DOMAIN d ADD CONSTRAINT kept NOT NULL"),
-        (18, "CREATE TABLE u (a int CONSTRAINT kept NOT NULL)"),
-        (18, "CREATE DOMAIN d AS int CONSTRAINT kept NOT NULL"),
-        (18, "GRANT ALL ON t TO PUBLIC"),
-    ],
-)
-def test_a_statement_that_needs_version_6_raises_it_and_warns(version: int, text: str) -> None:
-    async def body(hosts: Hosts) -> None:
-        with mock.patch.object(formats, "CLUSTER", 5):
-            host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
-            await in_new_session(hosts, host, "CREATE TABLE t (a int)")
-        hosts.kill(host)
-        client, _ = await connect(hosts, await hosts.start(host))
-        await values(client, f"SET postgres_version = {version}")
-        answers = [*await client.ask(query(text)), *await client.ask(query("CREATE TABLE later (a int)"))]
-        assert answers.count("N 01000") == 1, answers
-        named = "SELECT conname FROM pg_constraint WHERE conname = 'kept'"
-        assert await values(client, "SET postgres_version = 18", named) == ["kept"] * ("kept" in text)
-
-    simulate(body)

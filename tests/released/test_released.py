@@ -15,7 +15,7 @@ from dsdb.cli.processes import NodeProcess
 from tests.forked import EXPIRES_AT_RESTART
 
 HERE = Path(__file__).parent
-RELEASES = ("25b3505", "86c58855", "b55d6884", "96ead508", "bc673a44")
+RELEASES = ("25b3505", "86c58855", "b55d6884", "96ead508", "bc673a44", "75e770a5")
 """Oldest first."""
 PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))

@@ -60,7 +60,7 @@ def test_released_expressions_migrate(tmp_path: Path) -> None:
 def test_a_new_function_declares_the_version_that_is_not_released_yet() -> None:
     # Names in capitals are the binder's own, and never stored.
     released = [each for each in OVERLOADS.values() if each.since < formats.CLUSTER and not each.name[0].isupper()]
-    assert len(released) == 1638, f"give a new function or operator since={formats.CLUSTER}"
+    assert len(released) == 1720, f"give a new function or operator since={formats.CLUSTER}"
 
 
 def test_a_type_keeps_its_meaning_when_a_built_in_one_takes_its_name() -> None:

@@ -19,7 +19,7 @@ import trio
 
 import dsdb
 from dsdb.sql.catalog.code.extensions import EXTENSIONS
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.released import catalog_format
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.session.state.session_state import SessionState
@@ -102,12 +102,6 @@ def test_a_change_needs_the_new_format_only_if_it_has_a_new_field(monkeypatch: p
     assert needed(with_grant) == formats.CLUSTER
 
 
-@pytest.mark.parametrize(("name", "format"), [("vector_l2_ops", 5), ("bit_hamming_ops", 6)])
-def test_a_vector_index_needs_the_format_of_its_distance(name: str, format: int) -> None:
-    index = IndexDescriptor(index_id=2, name="i", columns=(), unique=False, method="hnsw", operator_classes=(name,))
-    assert catalog_format.needed_format({("index", 1): (None, index)}, 5) == format
-
-
 def test_this_version_has_a_number_of_its_own() -> None:
     project = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text())["project"]
     assert project["version"] == dsdb.__version__
@@ -129,7 +123,7 @@ def test_the_catalogue_of_a_newer_version_is_refused(monkeypatch: pytest.MonkeyP
 
 def test_an_extension_that_the_last_release_lacks_needs_a_newer_format() -> None:
     released = """
-        bloom btree_gin btree_gist citext fuzzystrmatch hstore ltree pg_stat_statements pg_trgm pgcrypto plpgsql plpyarrow plpython3u
-        tablefunc unaccent uuid-ossp vector
+        bloom btree_gin btree_gist citext fuzzystrmatch hstore intarray ltree pg_cron pg_stat_statements pg_trgm pgcrypto plpgsql plpyarrow
+        plpython3u tablefunc unaccent uuid-ossp vector
     """
     assert sorted(name for name, extension in EXTENSIONS.items() if extension.since < formats.CLUSTER) == released.split()

@@ -39,16 +39,16 @@ with deferrable_imports():
 
 RELEASED_FIELDS: Mapping[str, int] = {
     "RoleDescriptor": 17, "Membership": 4, "DatabaseDescriptor": 24, "EnumLabels": 5, "Grant": 5, "DefaultGrant": 4, "TypeOwner": 2,
-    "TypeComment": 2, "TypeGrants": 2, "SchemaDescriptor": 6, "TableDescriptor": 42, "ColumnDescriptor": 19, "SqlType": 11, "RowFields": 5,
-    "DomainName": 4, "Collation": 4, "RangeNames": 3, "RangeName": 3, "IdentityKind": 3, "IndexDescriptor": 37, "IndexColumn": 2,
-    "IndexExpression": 3, "CheckDescriptor": 7, "RowLayout": 2, "LayoutColumn": 8, "ValueShape": 2, "ForeignKeyDescriptor": 13,
+    "TypeComment": 2, "TypeGrants": 2, "SchemaDescriptor": 6, "TableDescriptor": 42, "ColumnDescriptor": 20, "SqlType": 11, "RowFields": 5,
+    "DomainName": 4, "Collation": 4, "RangeNames": 3, "RangeName": 3, "IdentityKind": 3, "IndexDescriptor": 38, "IndexColumn": 2,
+    "IndexExpression": 3, "CheckDescriptor": 8, "RowLayout": 2, "LayoutColumn": 8, "ValueShape": 2, "ForeignKeyDescriptor": 14,
     "PendingChange": 6, "JobStatement": 3, "ViewReference": 4, "PolicyDescriptor": 10, "TriggerDescriptor": 17, "RowTtl": 4,
-    "SequenceDescriptor": 19, "CollationDescriptor": 11, "CompositeDescriptor": 11, "ConfigurationDescriptor": 9, "DomainDescriptor": 13,
-    "DomainCheck": 4, "ExtensionDescriptor": 9, "RangeTypeDescriptor": 11, "RoutineDescriptor": 26, "RoutineArgument": 4, "Locale": 2,
+    "SequenceDescriptor": 19, "CollationDescriptor": 11, "CompositeDescriptor": 11, "ConfigurationDescriptor": 9, "DomainDescriptor": 15,
+    "DomainCheck": 4, "ExtensionDescriptor": 10, "RangeTypeDescriptor": 11, "RoutineDescriptor": 26, "RoutineArgument": 4, "Locale": 2,
     "KeyExpression": 3, "PartitionKey": 8, "PartitionBound": 6, "PartitionOf": 3, "PublicationDescriptor": 15, "ListedTable": 3,
     "ListedSchema": 1, "OperatorDescriptor": 17, "FunctionReference": 2, "OperatorReference": 2, "Implementation": 8, "Aggregate": 4,
     "CastDescriptor": 13, "RuleDescriptor": 9, "DictionaryDescriptor": 10, "TablespaceDescriptor": 10, "StatisticsDescriptor": 13,
-    "LanguageEntry": 4,
+    "LanguageEntry": 4, "NotNullDescriptor": 5,
 }  # fmt: skip
 """The number of fields of each struct in the last release.  Later versions add fields at the end of a struct."""
 
