@@ -46,7 +46,6 @@ from dsdb.errors import (
     Warning,
 )
 from dsdb.large_imports import defer_imports, import_without_collections
-from dsdb.sqlglot_sources import prefer_sources
 
 if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection
@@ -55,8 +54,6 @@ if TYPE_CHECKING:
     from dsdb.driver.pool import Pool
     from dsdb.driver.tenants import Tenant
     from dsdb.sql.types.ranges.values import Multirange, Range
-
-prefer_sources()
 
 __version__ = "0.7.0.dev0"
 

@@ -96,7 +96,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.storage",), "bytes and versions; knows nothing above"),
     (("dsdb.scheduler",), "decides when long work runs, in every layer"),
     (("dsdb.timeline",), "all layers mark what a statement waits for"),
-    (("dsdb.sqlglot_sources", "dsdb.large_imports"), "these run before anything imports sqlglot or a node"),
+    (("dsdb.sqlglot_copy", "dsdb.large_imports"), "these load the modules of sqlglot and of a node"),
 )
 """Layers from top to bottom, with reasons.  A module imports lower layers only, and no other room of its own layer."""
 
@@ -169,7 +169,7 @@ PURE = (
 """Cores without I/O.  They get time and randomness as arguments."""
 IMPURE_MODULES = {"asyncio", "logging", "secrets", "socket", "threading", "time", "trio"}
 
-WITH_SQLGLOT = ("sql/parse/", "sql/bind/", "dsdb/sqlglot_sources.py")
+WITH_SQLGLOT = ("sql/parse/", "sql/bind/", "dsdb/sqlglot_copy.py")
 WITHOUT_PARSE_TREES = ("sql/ir/", "sql/plan/", "sql/duckdb/", "sql/functions/", "sql/catalog/", "sql/table/", "sql/types/")
 CARRIERS_OF_PARSE_TREES = (
     *("sql/execute/", "sql/ddl/", "sql/routines/", "sql/statements/", "sql/session/", "sql/pg_catalog/", "sql/admin/"),
@@ -213,7 +213,7 @@ ROOT_COMMENT = re.compile(r"\broots?\b|raises bare Exception")
 IMPORT_PROGRAM = "import sys; import dsdb, dsdb.driver; print('\\n'.join(sys.modules))"
 SERVER_MODULES = re.compile(
     r"dsdb\.(cli|node|session|flow|coordinator|jobs|txn|oracle|ranges|store|rpc|kv|raft|env|sql\.(ir|bind|plan|execute|parse)|storage\.(engine|mvcc))\b"
-    r"|(trio|pyarrow|duckdb|rocksdict|sqlglot|numpy|pandas|polars|click|rich)$"
+    r"|(trio|pyarrow|duckdb|rocksdict|sqlglot|dsdb_sqlglot|numpy|pandas|polars|click|rich)$"
 )
 """Modules that importing the driver must not load."""
 
@@ -483,7 +483,8 @@ def only_the_binder_reads_parse_trees(tree: Tree) -> Iterator[Fault]:
         for node, module, _ in source.imports:
             names = [alias.name for alias in node.names] if isinstance(node, ast.ImportFrom) else []
             is_of_trees = FACT_KEEPER in (module, *[f"{module}.{name}" for name in names])
-            if module.split(".")[0] == "sqlglot" or (is_of_trees and source.path.startswith(WITHOUT_PARSE_TREES)):
+            is_of_sqlglot = module.split(".")[0] == "sqlglot" or module == "dsdb.sqlglot_copy"
+            if is_of_sqlglot or (is_of_trees and source.path.startswith(WITHOUT_PARSE_TREES)):
                 yield source.fault(node, f"import of {module}", do)
             elif is_of_trees and names != ["ParseTree"]:
                 yield source.fault(node, f"import of more than ParseTree from {FACT_KEEPER}", do)
@@ -495,7 +496,7 @@ def only_the_binder_reads_parse_trees(tree: Tree) -> Iterator[Fault]:
 def facts_are_declared(tree: Tree) -> Iterator[Fault]:
     """Only `Fact` touches the `meta` of a node.  mypy cannot check its keys, and the copies of a node share it."""
     for source in tree.sources:
-        has_trees = source.module.startswith("dsdb.sql.") or any(module.startswith("sqlglot") for _, module, _ in source.imports)
+        has_trees = source.module.startswith("dsdb.sql.") or any("sqlglot" in module for _, module, _ in source.imports)
         for node in source.nodes if has_trees and source.module != FACT_KEEPER else ():
             if isinstance(node, ast.Attribute) and node.attr in ("meta", "_meta", "meta_get", "update_positions"):
                 yield source.fault(node, f"{spelled(node)} has untyped keys", "declare a Fact in sql/bind/facts.py")

@@ -20,13 +20,12 @@ from decimal import Decimal
 from operator import itemgetter
 from typing import Any, TypeAlias
 
-from sqlglot import exp
-
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.scalars import Constant, Parameter, Scalar, constant, constant_of, datum_type, decimal_type, is_literal, split_type
 from dsdb.sql.parse.trees import END, START, Fact, find_all
 from dsdb.sql.text.fingerprint import offsets_of, scan, string_value
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import INT64_MAX, Datum
 
 KIND, DIGITS, VALUE = range(3)

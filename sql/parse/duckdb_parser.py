@@ -17,15 +17,11 @@ from functools import cache
 from typing import Any, ClassVar
 
 import duckdb
-from sqlglot import exp
-from sqlglot.dialects.duckdb import DuckDB
-from sqlglot.errors import ParseError, SqlglotError
-from sqlglot.parsers.duckdb import DuckDBParser
-from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.trees import Fact
 from dsdb.sql.text.scanner import substituted
+from dsdb.sqlglot_copy import DuckDB, DuckDBParser, ParseError, SqlglotError, Token, TokenType, exp
 
 RETREATS_PER_TOKEN_MAX = 200
 """The parser backtracks, which may take exponential time."""

@@ -7,13 +7,13 @@ import enum
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.catalog.code.routines import ArgumentMode
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_dotted
+from dsdb.sqlglot_copy import exp
 
 
 class Naming(enum.Enum):

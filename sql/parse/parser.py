@@ -16,7 +16,6 @@ from collections.abc import Callable
 from typing import TypeAlias, TypeVar
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError, WrongObjectTypeError
@@ -33,6 +32,7 @@ from dsdb.sql.parse.trees import CHAIN_POSITION, START, least_position, own_posi
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.text.fingerprint import AssignedLiterals, Literals
 from dsdb.sql.text.keywords import word_set
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.parse.session.result_partitions import parse_token

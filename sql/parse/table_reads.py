@@ -4,14 +4,12 @@ import re
 from collections.abc import Iterator, Sequence
 
 import msgspec
-import sqlglot
-from sqlglot import exp
-from sqlglot.errors import SqlglotError
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, parse_general
 from dsdb.sql.parse.trees import find, find_all, walk
 from dsdb.sql.parse.writes import writes_in
+from dsdb.sqlglot_copy import SqlglotError, exp, parse
 
 _EXPLAIN = re.compile(r"^\s*explain\s+(?:analyze\s+)?", re.IGNORECASE)
 _COMMUTED = {"GT": "LT", "GTE": "LTE", "LT": "GT", "LTE": "GTE", "EQ": "EQ"}
@@ -78,7 +76,7 @@ def _duckdb_tables(sql: str) -> list[TableRead]:
     """Return the tables of a text in DuckDB's dialect.  They have no conditions, which must not pass an ASOF JOIN or a sample."""
     try:
         # sqlglot does not parse the statement after EXPLAIN.
-        trees = [tree for tree in sqlglot.parse(_EXPLAIN.sub("", sql), read="duckdb") if tree is not None]
+        trees = [tree for tree in parse(_EXPLAIN.sub("", sql), read="duckdb") if tree is not None]
     except (SqlglotError, RecursionError):
         return []
     for tree in trees:

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from sqlglot.expressions import Expr, Query
+from dsdb.sqlglot_copy import Expr, Query
 
 ParseTree: TypeAlias = Expr
 """A parsed expression or query, for modules that pass it on unread."""

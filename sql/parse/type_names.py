@@ -2,9 +2,6 @@
 
 from collections.abc import Callable, Sequence
 
-from sqlglot import exp
-from sqlglot.dialects.postgres import Postgres
-
 from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_DOMAINS, INFORMATION_SCHEMA, InformationDomain
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
@@ -13,6 +10,7 @@ from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import Fact, copy_of
 from dsdb.sql.text.characters import capped_int
 from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of, unambiguous_name
+from dsdb.sqlglot_copy import Postgres, exp
 
 KNOWN_TYPE = Fact[SqlType]("known type")
 """The user-defined type that a name means, whatever the search_path is."""

@@ -16,8 +16,6 @@ from array import array
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.trees import START, Fact, find_all
@@ -25,6 +23,7 @@ from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, scan
 from dsdb.sql.text.scanner import after_comments, find_unquoted, masked
+from dsdb.sqlglot_copy import exp
 
 TEXT_CHARS_MIN = 1_000
 """The parser reads shorter texts as fast."""

@@ -1,6 +1,6 @@
 """Finds the parts of a parsed statement that change rows."""
 
-from sqlglot import exp
+from dsdb.sqlglot_copy import exp
 
 WRITES = (exp.Insert, exp.Update, exp.Delete, exp.Merge)
 

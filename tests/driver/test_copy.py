@@ -251,7 +251,7 @@ def test_values_of_options_need_no_quotes() -> None:
 
 def test_a_client_parses_copy_without_the_libraries_of_a_node() -> None:
     program = "import sys; from dsdb.driver.copying import read_copy; read_copy('COPY (SELECT 1) TO STDOUT'); print(*sys.modules)"
-    assert {"sqlglot", "trio"}.isdisjoint(subprocess.check_output([sys.executable, "-c", program], text=True).split())
+    assert {"dsdb_sqlglot", "trio"}.isdisjoint(subprocess.check_output([sys.executable, "-c", program], text=True).split())
 
 
 def test_generated_columns_are_left_out_and_the_options_of_postgres_hold(connection: Connection) -> None:

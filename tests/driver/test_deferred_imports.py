@@ -61,13 +61,13 @@ def modules_after(program, later=""):
 def test_the_first_row_needs_few_modules_and_later_statements_get_the_others():
     modules = modules_after(PROGRAMS["first row of a table"], LATER)
     assert not set(UNUSED) & set(modules)
-    assert sum(name.startswith("dsdb") for name in modules) <= MODULES_MAX
+    assert sum(name.startswith("dsdb.") for name in modules) <= MODULES_MAX
 
 
 def test_the_help_imports_no_command():
     modules = modules_after(PROGRAMS["dsdb --help"])
-    assert not {"pyarrow", "trio", "rocksdict", "sqlglot", "msgspec"} & set(modules)
-    assert sum(name.startswith("dsdb") for name in modules) <= HELP_MODULES_MAX
+    assert not {"pyarrow", "trio", "rocksdict", "dsdb_sqlglot", "msgspec"} & set(modules)
+    assert sum(name.startswith("dsdb.") for name in modules) <= HELP_MODULES_MAX
 
 
 def test_a_pattern_is_compiled_at_its_first_use_but_at_once_in_a_server(monkeypatch):

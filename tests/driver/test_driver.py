@@ -57,10 +57,10 @@ def test_pep_249_globals() -> None:
 def test_importing_dsdb_is_light() -> None:
     script = (
         "import sys; before = set(sys.modules); import dsdb; loaded = len(sys.modules) - len(before)\n"
-        "heavy = {'pyarrow', 'trio', 'msgspec', 'sqlglot', 'duckdb', 'dsdb.node', 'dsdb.session'} & set(sys.modules)\n"
+        "heavy = {'pyarrow', 'trio', 'msgspec', 'dsdb_sqlglot', 'duckdb', 'dsdb.node', 'dsdb.session'} & set(sys.modules)\n"
         "assert not heavy, heavy; assert loaded < 100, loaded\n"
         "import dsdb.driver.connection\n"
-        "heavy = {'pyarrow', 'trio', 'sqlglot', 'duckdb', 'dsdb.node', 'dsdb.session'} & set(sys.modules); assert not heavy, heavy"
+        "heavy = {'pyarrow', 'trio', 'dsdb_sqlglot', 'duckdb', 'dsdb.node', 'dsdb.session'} & set(sys.modules); assert not heavy, heavy"
     )
     subprocess.run([sys.executable, "-c", script], check=True, timeout=120)
 

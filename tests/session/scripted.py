@@ -8,7 +8,6 @@ from typing import Any
 
 import pyarrow as pa
 import trio
-from sqlglot import exp
 
 from dsdb.session import SessionLimits, SessionServer
 from dsdb.session.accept import serve_client
@@ -23,6 +22,7 @@ from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName
+from dsdb.sqlglot_copy import exp
 from tests.sql.local_txn import LocalStore
 
 NUMBER = (ResultColumn("n", BIGINT),)

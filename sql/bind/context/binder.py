@@ -10,8 +10,6 @@ from copy import copy
 from functools import partial
 from typing import TypeAlias
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.session import Session, current_database, names_of
 from dsdb.sql.bind.context.synchronous_calls import CallCompiler, with_computed_calls
 from dsdb.sql.bind.facts import KEEPS_OIDS
@@ -59,6 +57,7 @@ from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, array_of, stored_type
 from dsdb.sql.types.styles.formats import Formats
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Datum
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]

@@ -3,8 +3,6 @@
 Not here: the effects of a bound query (`whole_query.Effects`).
 """
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import ReadOnlyTransactionError
@@ -33,6 +31,7 @@ from dsdb.sql.parse.transfer.subscriptions import SubscriptionStatement
 from dsdb.sql.parse.trees import find, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 from dsdb.sql.text.names import name_parts
+from dsdb.sqlglot_copy import exp
 
 ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
 """The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""

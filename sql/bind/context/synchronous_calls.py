@@ -10,7 +10,6 @@ from functools import reduce
 from typing import Any, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.session import Session, names_of
@@ -28,6 +27,7 @@ from dsdb.sql.ir.scalars import Call, Compute, Reduction, Scalar, constant_of
 from dsdb.sql.parse.parser import parse_body
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.trees import find, find_all
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.parse.plpgsql.statements import parse_program

@@ -16,7 +16,6 @@ from functools import partial
 from typing import assert_never
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -62,6 +61,7 @@ from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, Fore
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.definitions.exclusions import with_exclusion

@@ -3,7 +3,6 @@
 from typing import assert_never
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.definitions.default_names import default_name
@@ -24,6 +23,7 @@ from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainAction, DomainStatement, SetDefault, SetRequired
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import SqlType, unambiguous_name
+from dsdb.sqlglot_copy import exp
 
 _replace = msgspec.structs.replace
 

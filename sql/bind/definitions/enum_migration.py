@@ -11,8 +11,6 @@ Invariants:
 import re
 from collections.abc import Callable, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
@@ -37,6 +35,7 @@ from dsdb.sql.errors import DependentObjectsError, ObjectInUseError
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.enum_labels import EnumLabels
+from dsdb.sqlglot_copy import exp
 
 
 def with_type_ids(table: TableDescriptor, words: Sequence[str], binder: StatementBinder) -> TableDescriptor:

@@ -9,7 +9,6 @@ Not here: what the operators do (`dsdb.sql.table.exclusion.operators`).
 from collections.abc import Callable
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.indexes import checked_index
@@ -32,6 +31,7 @@ from dsdb.sql.parse.schema.constraints import Exclusion
 from dsdb.sql.table.exclusion.operators import DIFFERS, EQUALS, OVERLAPS, SAME, TOUCHES
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.sqlglot_copy import exp
 
 ELEMENTS_MAX = 32
 """As in PostgreSQL."""

@@ -11,8 +11,6 @@ Not here: how a text is made (`dsdb.sql.bind.definitions.stored_texts`), and vie
 
 from collections.abc import Container
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.stored_texts import Bind, for_all_versions, resolved, stored_text
 from dsdb.sql.bind.queries.scope import QueryScope
@@ -30,6 +28,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find, find_all
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.types.sql_type import REGCLASS, TEXT, SqlType
+from dsdb.sqlglot_copy import exp
 
 _NOT_IMMUTABLE = {
     Use.GENERATED: "generation expression is not immutable",

@@ -14,8 +14,6 @@ from contextlib import suppress
 from functools import partial
 from itertools import count, islice
 
-from sqlglot import exp
-
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.enum_migration import bind_stored, replace_dependent
@@ -36,6 +34,7 @@ from dsdb.sql.catalog.stored.texts import Use, texts_of, with_texts
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import find_all
+from dsdb.sqlglot_copy import exp
 
 Binding = tuple[str, Callable[[], object]]
 """A stored text, and the function that binds it."""

@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
@@ -35,6 +34,7 @@ from dsdb.sql.table.key_buckets import BUCKETS_MAX
 from dsdb.sql.types.collation import C_COLLATION, CODE_POINTS, DEFAULT_NAME
 from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sqlglot_copy import exp
 
 BUCKETS_DEFAULT = 8
 """Buckets of USING HASH without a number."""

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -29,6 +28,7 @@ from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, L
 from dsdb.sql.parse.trees import Node, without_positions
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.builtin.numeric import without_nan
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of, shown_indexes, type_name

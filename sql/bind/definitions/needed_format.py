@@ -10,8 +10,6 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
@@ -34,6 +32,7 @@ from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
 from dsdb.sql.parse.trees import walk
+from dsdb.sqlglot_copy import exp
 
 _NEWER_FIELDS = {"to_timestamp": "TZ(?![HM])|OF", "to_date": "TZ(?![HM])|OF", "to_number": "RN"}
 """The fields of a pattern that nodes read from version 6 on, by function."""

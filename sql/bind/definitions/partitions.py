@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.indexes import bound_keys, redundant_collation
@@ -39,6 +38,7 @@ from dsdb.sql.table.partitions.levels import NONE, Level, bound_of, levels_in_tw
 from dsdb.sql.table.partitions.tree import operands_of
 from dsdb.sql.table.table_rows import out_of_range
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_codec import encode_datum
 from dsdb.storage.errors import ValueRangeError

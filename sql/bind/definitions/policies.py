@@ -8,8 +8,6 @@ Such a query runs once for a statement, and released nodes can bind it.  The oth
 
 from collections.abc import Iterator, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
@@ -21,6 +19,7 @@ from dsdb.sql.ir.relational import Query, Select, own_nodes
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.parse.trees import copy_of, find
+from dsdb.sqlglot_copy import exp
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})
 """Clauses of sub-queries that can do without columns of the policy's table."""

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Set
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import SESSION_CALLS, text_to_store
@@ -31,6 +30,7 @@ from dsdb.sql.ir.relational import Output, Select
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sqlglot_copy import exp
 
 _replace = msgspec.structs.replace
 

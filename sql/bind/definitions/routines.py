@@ -9,7 +9,6 @@ Not here: the body, which its language checks (`dsdb.sql.routines.invoke`).
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
@@ -39,6 +38,7 @@ from dsdb.sql.parse.schema.routines import CreateRoutineStatement
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.modifiers import without_modifiers
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
+from dsdb.sqlglot_copy import exp
 
 ARGUMENTS_MAX = 100
 """Inputs of a routine, as in PostgreSQL."""

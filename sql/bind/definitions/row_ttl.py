@@ -7,7 +7,6 @@ Invariants:
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -20,6 +19,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.parser import parse_part
 from dsdb.sql.parse.schema.storage import StorageParameter
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.definitions.deparse.display import display_for_dumps

@@ -1,7 +1,5 @@
 """Checks CREATE RULE, and makes its descriptor.  It accepts only rules that do nothing or insert one row."""
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.deparse.table_names import qualified_column
 from dsdb.sql.bind.definitions.expressions import text_to_store
@@ -23,6 +21,7 @@ from dsdb.sql.parse.schema.rules import CreateRuleStatement, unsupported_rule
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.parse.writes import target_of
 from dsdb.sql.text.names import quoted_name
+from dsdb.sqlglot_copy import exp
 
 
 def read_rule(statement: CreateRuleStatement, table: TableDescriptor, binder: StatementBinder) -> RuleDescriptor:

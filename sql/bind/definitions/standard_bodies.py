@@ -9,7 +9,6 @@ Not here: reading it (`dsdb.sql.bind.stored.reading`), and showing it (`dsdb.sql
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.effects import catalog_change
@@ -38,6 +37,7 @@ from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
+from dsdb.sqlglot_copy import exp
 
 
 def with_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> RoutineDescriptor:

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from functools import partial
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.default_names import default_name
@@ -21,6 +20,7 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.schema.statistics_objects import CreateStatisticsStatement
+from dsdb.sqlglot_copy import exp
 
 KEYS_MAX = 8
 """As in PostgreSQL."""

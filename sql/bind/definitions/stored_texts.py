@@ -15,9 +15,6 @@ import contextlib
 import math
 from collections.abc import Callable, Mapping, Sequence
 
-from sqlglot import exp
-from sqlglot.dialects.dialect import Dialect
-
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.scope import QueryScope
@@ -57,6 +54,7 @@ from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, TEXT, SqlType, TypeName, unambiguous_name
 from dsdb.sql.types.text_format import format_text
 from dsdb.sql.types.times.time_fields import clock_word
+from dsdb.sqlglot_copy import Dialect, exp
 
 Bind = Callable[[exp.Expr], Mapping[int, NamedTable] | None]
 """Binds a tree in its context.  Returns the tables that it names, by their positions."""

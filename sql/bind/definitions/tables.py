@@ -12,7 +12,6 @@ from contextlib import suppress
 from typing import Any
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import add_constraint, primary_key_name, repeats_key
@@ -58,6 +57,7 @@ from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Kind
 
 _replace = msgspec.structs.replace

@@ -1,7 +1,5 @@
 """Checks the definition of a trigger, in PostgreSQL's order, and makes its descriptor."""
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.stored.reading import own_columns
@@ -33,6 +31,7 @@ from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.trees import find
 from dsdb.sql.types.sql_type import TypeName
+from dsdb.sqlglot_copy import exp
 
 
 def read_trigger(statement: CreateTriggerStatement, table: TableDescriptor, binder: StatementBinder) -> TriggerDescriptor:

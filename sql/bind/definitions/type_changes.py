@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import hidden_name
@@ -19,6 +17,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.numeric import with_nan, without_nan
 from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.sql_type import CLOCK_TYPES, SqlType, TypeName
+from dsdb.sqlglot_copy import exp
 
 WIDER = {
     TypeName.SMALLINT: (TypeName.INT, TypeName.BIGINT),

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from functools import lru_cache, partial
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.stored.printer import exact_text
@@ -15,6 +14,7 @@ from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.catalog.descriptors import CheckDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import StoredText, Use, with_texts
 from dsdb.sql.parse.parser import parse_expression
+from dsdb.sqlglot_copy import exp
 
 _replace = msgspec.structs.replace
 

@@ -5,8 +5,6 @@ from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from functools import partial
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.functions import FUNCTIONS, called, parsed_time
 from dsdb.sql.bind.duckdb_dialect.macros import expanded_macro, variable
 from dsdb.sql.bind.duckdb_dialect.nested import fields, struct_of, to_json
@@ -38,6 +36,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
 )
 from dsdb.sql.parse.duckdb_parser import construct_name, duckdb_function_names, refusal
 from dsdb.sql.text.names import quoted_name
+from dsdb.sqlglot_copy import exp
 
 _QUANTILES = ("median", "quantile", "quantile_cont", "quantile_disc", "approx_quantile")
 _WIDENED = {"quantile_cont": (*INTEGERS, "DECIMAL", "DATE"), "approx_quantile": ("FLOAT", "DECIMAL")}

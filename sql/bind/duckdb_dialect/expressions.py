@@ -5,8 +5,6 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.calls import call, comprehension, condition, packed_struct
 from dsdb.sql.bind.duckdb_dialect.functions import argument, called, interval
 from dsdb.sql.bind.duckdb_dialect.nested import map_of, member
@@ -32,6 +30,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
 from dsdb.sql.errors import SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.parse.duckdb_parser import construct_name, refusal
 from dsdb.sql.text.names import quoted_name
+from dsdb.sqlglot_copy import exp
 
 COMPARISONS: dict[type, str] = {
     exp.EQ: "=",

@@ -8,14 +8,13 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.scope import Scope, Wanted
 from dsdb.sql.bind.duckdb_dialect.values import NULL, Value, own_type, settled
 from dsdb.sql.errors import SqlSyntaxError, StatementTooComplexError, UndefinedFunctionError
 from dsdb.sql.parse.duckdb_parser import parse_duckdb, refusal
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked, written
+from dsdb.sqlglot_copy import exp
 
 EXPANSIONS_MAX = 200
 """In one statement.  Macros that call each other could take exponential time."""

@@ -5,8 +5,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import starmap
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.calls import condition
 from dsdb.sql.bind.duckdb_dialect.functions import called
 from dsdb.sql.bind.duckdb_dialect.nested import fields
@@ -15,6 +13,7 @@ from dsdb.sql.bind.duckdb_dialect.values import Value, settled, string
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.parse.duckdb_parser import output_name, refusal
 from dsdb.sql.text.names import quoted_text
+from dsdb.sqlglot_copy import exp
 
 
 def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:

@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.calls import condition, direction
 from dsdb.sql.bind.duckdb_dialect.outputs import expanded, outputs_of, without_parentheses
 from dsdb.sql.bind.duckdb_dialect.reshaping import described, reshaped, summarized
@@ -14,6 +12,7 @@ from dsdb.sql.bind.duckdb_dialect.values import NULL, SQL_CHARS_MAX, Has, Value,
 from dsdb.sql.errors import InvalidColumnReferenceError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.duckdb_parser import construct_name, refusal
 from dsdb.sql.text.names import quoted_name
+from dsdb.sqlglot_copy import exp
 
 _Keys = list[tuple[Value, str]]
 """The keys of ORDER BY, with their directions."""

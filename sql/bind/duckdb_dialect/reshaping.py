@@ -5,8 +5,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import product
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.calls import aggregated
 from dsdb.sql.bind.duckdb_dialect.expressions import compared
 from dsdb.sql.bind.duckdb_dialect.outputs import outputs_of
@@ -29,6 +27,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.parse.duckdb_parser import output_name, refusal
 from dsdb.sql.text.names import quoted_text
+from dsdb.sqlglot_copy import exp
 
 PIVOT_COLUMNS_MAX = 1_000
 NEW_PIVOT_VALUE = "a new value has appeared during PIVOT: "

@@ -5,13 +5,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.nested import member, struct_of
 from dsdb.sql.bind.duckdb_dialect.values import Has, Value, string
 from dsdb.sql.errors import AmbiguousColumnError, UndefinedColumnError
 from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.names import quoted_name
+from dsdb.sqlglot_copy import exp
 
 Answer: TypeAlias = Sequence[tuple[str, ...]]
 

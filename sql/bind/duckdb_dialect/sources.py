@@ -2,8 +2,6 @@
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.calls import condition, is_translated, own_call
 from dsdb.sql.bind.duckdb_dialect.expressions import COMPARISONS, compared
 from dsdb.sql.bind.duckdb_dialect.functions import called, series
@@ -15,6 +13,7 @@ from dsdb.sql.bind.duckdb_dialect.values import Value, listed, unified
 from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.scanner import unquoted
+from dsdb.sqlglot_copy import exp
 
 _Comparison = tuple[str, Value, Value]
 """A sign, and its operands from the left and the right side of a join."""

@@ -3,8 +3,6 @@
 import re
 from collections.abc import Mapping, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.duckdb_dialect.calls import is_translated
 from dsdb.sql.bind.duckdb_dialect.definitions import adapted, schema_of_new_table
 from dsdb.sql.bind.duckdb_dialect.expressions import translate_value
@@ -20,6 +18,7 @@ from dsdb.sql.parse.duckdb_parser import parse_duckdb, refusal
 from dsdb.sql.text.dialects import COMMANDS, REPLACED_TABLE, constant_insert_head, head_of, with_numbered_parameters
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked, substituted, unquoted, written
+from dsdb.sqlglot_copy import exp
 
 TEXT_CHARS_MAX = 256 << 10
 

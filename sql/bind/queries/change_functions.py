@@ -12,7 +12,6 @@ Not here: reading the changes (`dsdb.sql.history.table_changes`).
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, allow_clauses
@@ -34,6 +33,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.types.sql_type import BIGINT, TEXT, UNKNOWN
+from dsdb.sqlglot_copy import exp
 
 CHANGE, TIMESTAMP = "_change", "_timestamp"
 """Names of the columns that follow those of the table."""

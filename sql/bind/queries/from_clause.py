@@ -18,7 +18,6 @@ from contextlib import suppress
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
@@ -86,6 +85,7 @@ from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.modifiers import is_limited
 from dsdb.sql.types.sql_type import DOUBLE
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table

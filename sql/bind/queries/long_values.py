@@ -23,8 +23,6 @@ from decimal import Decimal
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.bind.literal_parameters import (
     DIGITS,
     KIND,
@@ -69,6 +67,7 @@ from dsdb.sql.text.fingerprint import joined
 from dsdb.sql.text.scanner import unquoted
 from dsdb.sql.types.modifiers import shared_type
 from dsdb.sql.types.sql_type import INT, SqlType
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import INT64_MAX, Datum
 
 _LITERAL = re.compile(

@@ -5,8 +5,6 @@ Not here: evaluating LIMIT and OFFSET, which happens when the query runs (`dsdb.
 
 from dataclasses import replace
 
-from sqlglot import exp
-
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.coerce import coerce, require_order
@@ -41,6 +39,7 @@ from dsdb.sql.ir.scalars import (
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import walk
 from dsdb.sql.types.sql_type import BIGINT
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import INT64_MAX
 
 _NO_LIMIT = ("ALL", "all")

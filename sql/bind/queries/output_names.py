@@ -1,12 +1,10 @@
 """Names output columns without an alias, as Postgres does."""
 
-from sqlglot import exp
-from sqlglot.dialects.postgres import Postgres
-
 from dsdb.sql.ir.scalars import Call, Scalar
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, DEFINITIONS, NUMERIC, TypeName
+from dsdb.sqlglot_copy import Postgres, exp
 
 UNNAMED = "?column?"
 TRIM_CALLS = {"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}

@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
@@ -76,6 +75,7 @@ from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.modifiers import shared_type
 from dsdb.sql.types.sql_type import INT, TEXT, UNKNOWN, SqlType, TypeName
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.long_values import bind_cells, parsed_rows

@@ -15,8 +15,6 @@ Not here: binding these queries (`query`).
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
 from dsdb.sql.bind.scalars.aggregates import is_windowed
@@ -33,6 +31,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.parse.writes import writes_in
 from dsdb.sql.types.sql_type import BIGINT, row_of
+from dsdb.sqlglot_copy import exp
 
 
 class InvalidRecursionError(SqlError):

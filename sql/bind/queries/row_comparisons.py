@@ -12,11 +12,10 @@ Invariants:
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.scalars.conditions import row_of
 from dsdb.sql.parse.trees import copy_of, walk
+from dsdb.sqlglot_copy import exp
 
 _COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE)
 

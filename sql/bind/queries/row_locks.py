@@ -10,8 +10,6 @@ Invariants:
 from collections.abc import Iterator, Set
 from dataclasses import replace
 
-from sqlglot import exp
-
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope, Relation
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.stored.notes import current_notes
@@ -27,6 +25,7 @@ from dsdb.sql.ir.scalars import column, column_for, conjunction
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sqlglot_copy import exp
 
 _PRECEDENCE = (RowWait.WAIT, RowWait.SKIP, RowWait.NOWAIT)
 """Of several clauses that reach one table, the last in this order wins, as in PostgreSQL."""

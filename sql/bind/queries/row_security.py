@@ -10,8 +10,6 @@ Not here: which policies apply to a user (`catalog.rights`).
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor, conditions_for
@@ -21,6 +19,7 @@ from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.ir.properties import is_harmless
 from dsdb.sql.ir.scalars import Scalar, case_of, conjuncts_of, constant
 from dsdb.sql.types.sql_type import BOOL
+from dsdb.sqlglot_copy import exp
 
 
 def policy_of(

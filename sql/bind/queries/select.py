@@ -13,7 +13,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
@@ -59,6 +58,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find, find_all
 from dsdb.sql.rows.result_columns import Origin
 from dsdb.sql.types.sql_type import INT
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.expansion import Expansions, with_expansions

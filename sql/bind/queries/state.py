@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import HAS_POSITIONS, NAMED_COLUMNS
@@ -42,6 +41,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.computed_values import with_computed_values

@@ -13,7 +13,6 @@ from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.facts import SELECTION
 from dsdb.sql.bind.queries.expansion import Expansions
@@ -54,6 +53,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, with_facts_of
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, VOID, SqlType, row_of
+from dsdb.sqlglot_copy import exp
 
 _TO_RECORDS = frozenset({name.replace("populate", "to") for name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS)})
 """The functions that read JSON as the columns that their alias defines."""

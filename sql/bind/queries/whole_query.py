@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import KEEPS_OIDS
@@ -35,6 +34,7 @@ from dsdb.sql.ir.rewriting import column_names, find_relations, nodes_in, with_c
 from dsdb.sql.ir.scalars import Call, Scalar, constant
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.wide_numerics import may_overflow

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN, VARIABLE
@@ -76,6 +75,7 @@ from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.types.builtin.times import interval_span
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INTERVAL, NUMERIC, TEXT, SqlType, TypeName
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, as_array_reduction

@@ -6,8 +6,6 @@ x = ANY ($1)              ─▶  a call of `=ANY(any,anyarray)`, which also giv
 
 from collections.abc import Callable, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.literal_parameters import fold_literals, slot_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, without_fixed_length
@@ -22,6 +20,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.hstore import HSTORE
 from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, SqlType, array_of
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import INT32_MAX
 
 

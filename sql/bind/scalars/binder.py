@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
@@ -33,6 +32,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import CHAIN_POSITION
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
 from dsdb.sql.types.sql_type import BIGINT, TIMESTAMPTZ, SqlType
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.exposed_types import find_exposed

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from contextlib import suppress
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
@@ -76,6 +75,7 @@ from dsdb.sql.types.sql_type import (
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
 with deferrable_imports():

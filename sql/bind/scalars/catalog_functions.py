@@ -6,8 +6,6 @@ _pg_char_max_length(type, modifier)  ─▶  TYPE_SIZE(type, modifier, 'characte
 
 from collections.abc import Callable
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce
 from dsdb.sql.bind.scalars.conditions import compare
@@ -23,6 +21,7 @@ from dsdb.sql.ir.scalars import TESTED, Comparator, Or, Scalar, call_by_key, cas
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.pg_lsn import PG_LSN
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, OID, REGCLASS, TEXT, TIMESTAMPTZ, SqlType, array_of, row_of
+from dsdb.sqlglot_copy import exp
 
 _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
     "pg_get_object_address": ("ADDRESS_OF", {"classid": OID, "objid": OID, "objsubid": INT}),

@@ -5,8 +5,6 @@ Invariants:
 - A column that is compared with a constant of a similar type gets no cast, so that the planner can derive key ranges.
 """
 
-from sqlglot import exp
-
 from dsdb.sql.bind.literal_parameters import converted
 from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
@@ -64,6 +62,7 @@ from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS, without_parenthes
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _ASSIGNMENT = CastContext.ASSIGNMENT

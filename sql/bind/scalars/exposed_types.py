@@ -11,11 +11,10 @@ The syntax decides, because binding folds constants, inlines functions and drops
 from collections.abc import Callable
 from typing import TypeAlias
 
-from sqlglot import exp
-
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.modifiers import shared_type
 from dsdb.sql.types.sql_type import SqlType, array_of
+from dsdb.sqlglot_copy import exp
 
 _NOTED_BY_RULES = (exp.Column, exp.Dot, exp.Query, exp.Cast, exp.Tuple, exp.Paren)
 _CHOICES = frozenset({"coalesce", "greatest", "least"})

@@ -9,8 +9,6 @@ Not here: the functions that read the text (`dsdb.sql.functions.input_checks`).
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.domains import rules_for
@@ -26,6 +24,7 @@ from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import without_positions
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, row_of
+from dsdb.sqlglot_copy import exp
 
 _ERROR = row_of(ERROR_FIELDS, [TEXT] * len(ERROR_FIELDS))
 

@@ -11,8 +11,6 @@ Invariants:
 
 from collections.abc import Callable, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, is_unknown, require_equality, with_blanks
 from dsdb.sql.bind.scalars.database_order import sorted_value
@@ -27,6 +25,7 @@ from dsdb.sql.ir.scalars import Scalar, case_of, coalesce_of, constant, constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.sql_type import INT, JSON, JSONB, TEXT, array_of
+from dsdb.sqlglot_copy import exp
 
 
 def _text(text: str) -> Scalar:

@@ -10,8 +10,6 @@ Without RETURNING the result is JSONB if a value is, and else JSON.
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from sqlglot import exp
-
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.scalars.arrays import as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
@@ -36,6 +34,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.sql_type import BOOL, BYTEA, JSON, JSONB, TEXT, SqlType
+from dsdb.sqlglot_copy import exp
 
 GATHERING_AGGREGATES = frozenset(
     f"{code}_{name}"

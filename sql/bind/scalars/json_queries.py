@@ -12,8 +12,6 @@ Not here: their evaluation (`dsdb.sql.functions.json.queries`).
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, to_domain
 from dsdb.sql.bind.scalars.domains import rules_for
@@ -37,6 +35,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.sql_type import BOOL, INT, JSONB, TEXT, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
+from dsdb.sqlglot_copy import exp
 
 JSON_TABLE = "json_table"
 _BEHAVIORS = {

@@ -5,7 +5,6 @@ from decimal import Decimal
 from functools import partial
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import TAKES_ZONE, VARIABLE
@@ -29,6 +28,7 @@ from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, CastContext,
 from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.sql.types.times.time_fields import CLOCK_WORDS, clock_word
 from dsdb.sql.types.times.time_zone import UTC
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.variables import bind_variable

@@ -7,8 +7,6 @@ Not here: comparisons and logic, which have nodes of their own (`conditions`).
 
 from decimal import Decimal
 
-from sqlglot import exp
-
 from dsdb.sql.bind.literal_parameters import SLOT, converted
 from dsdb.sql.bind.scalars.arrays import as_array, as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
@@ -42,6 +40,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DOUBLE, TEXT, UNKNOWN, TypeName, array_of
+from dsdb.sqlglot_copy import exp
 
 _ASSIGNMENT = CastContext.ASSIGNMENT
 

@@ -3,8 +3,6 @@
 name ~<~ 'b'   ─▶   name COLLATE "C" < 'b'          so indexes and partitions serve them as they serve comparisons
 """
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.coerce import coerce, collated, is_unknown
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments
@@ -12,6 +10,7 @@ from dsdb.sql.ir.scalars import ORDER_COMPARATORS, Scalar
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.collation import C_COLLATION, order_of
 from dsdb.sql.types.sql_type import TEXT
+from dsdb.sqlglot_copy import exp
 
 PATTERN_COMPARISONS = {f"~{each}~": each for each in ORDER_COMPARATORS}
 

@@ -6,8 +6,6 @@ Not here: the nodes that they make (`row_values`); comparisons between two row c
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from sqlglot import exp
-
 from dsdb.sql.bind.facts import FIELD_PLACE, SELECTION
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
 from dsdb.sql.bind.scalars.coerce import as_view_column, coerce_exactly
@@ -28,6 +26,7 @@ from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.sql_type import INT, SqlType, array_of, row_of
+from dsdb.sqlglot_copy import exp
 
 
 @rule(exp.Tuple)

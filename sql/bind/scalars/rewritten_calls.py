@@ -6,8 +6,6 @@ age(x) ─▶ age(CURRENT_DATE, x)        timeofday() ─▶ to_char(clock_times
 from collections.abc import Callable
 from contextlib import suppress
 
-from sqlglot import exp
-
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
@@ -27,6 +25,7 @@ from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, named
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid

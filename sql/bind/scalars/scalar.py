@@ -9,8 +9,6 @@ plan can be reused, and all parts of one execution see the same time.
 Not here: sub-queries (`BindContext.bind_subquery` binds them), `*` (`queries.select`).
 """
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars import calls, conditions, leaves, operators, records, special_syntax
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, Scope, UserRules
 from dsdb.sql.bind.scalars.coerce import coerce
@@ -18,6 +16,7 @@ from dsdb.sql.bind.scalars.routines.casts import bind_with_casts
 from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.sqlglot_copy import exp
 
 RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records)
 """Importing these modules registers their rules."""

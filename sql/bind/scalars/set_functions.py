@@ -12,7 +12,6 @@ from functools import partial
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
@@ -61,6 +60,7 @@ from dsdb.sql.types.sql_type import (
     row_of,
 )
 from dsdb.sql.types.type_ids import short_name
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.ranges import as_array_of_ranges

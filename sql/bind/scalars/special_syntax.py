@@ -1,7 +1,6 @@
 """Rules that bind special syntax: CASE, CAST, EXTRACT, SUBSTRING … FROM, TRIM, CURRENT_DATE and the like."""
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
@@ -63,6 +62,7 @@ from dsdb.sql.types.sql_type import (
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.parent_rows import as_parent_row

@@ -3,8 +3,6 @@
 int2vectorout(indkey)  ─▶  the text that a client gets for indkey          int4in('12')  ─▶  '12'::text::int4
 """
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function, without_longer_cast
@@ -15,6 +13,7 @@ from dsdb.sql.ir.scalars import Scalar, constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.function_names import INPUT_FUNCTIONS, OUTPUT_FUNCTIONS
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD, TEXT, SqlType
+from dsdb.sqlglot_copy import exp
 
 
 def _argument(node: exp.Expr, arguments: list[exp.Expr], wanted: SqlType, binder: Binder) -> Scalar:

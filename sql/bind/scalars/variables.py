@@ -8,7 +8,6 @@ from collections.abc import Callable
 from typing import ClassVar, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.facts import KEEPS_OIDS, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
@@ -23,6 +22,7 @@ from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStat
 from dsdb.sql.parse.session.calls import CallStatement
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sqlglot_copy import exp
 
 _Name: TypeAlias = tuple[str, ...]
 _replace = msgspec.structs.replace

@@ -8,8 +8,6 @@ Not here: these functions (`dsdb.sql.functions.xml`).
 from collections import Counter
 from collections.abc import Callable, Iterable
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, coerce_exactly, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -26,6 +24,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.builtin.xml import XML
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, array_of
+from dsdb.sqlglot_copy import exp
 
 _STANDALONE = {None: None, "YES": "yes", "NO": "no", "NO VALUE": ""}
 

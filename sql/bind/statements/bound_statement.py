@@ -16,7 +16,6 @@ from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -63,6 +62,7 @@ from dsdb.sql.parse.trees import find_all
 from dsdb.sql.parse.writes import WRITES, writes_in
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.statements.result_partitions import bind_partition

@@ -4,11 +4,10 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
-from sqlglot import exp
-
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.parse.values_cells import CELLS
+from dsdb.sqlglot_copy import exp
 
 _PARAMETER = re.compile(r"\$([0-9]{1,9})(::)?")
 

@@ -13,13 +13,13 @@ from functools import lru_cache
 from typing import Any, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_general
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Datum
 
 VariableName: TypeAlias = tuple[str, ...]

@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.from_clause import hidden_name, show_hidden_columns
@@ -51,6 +50,7 @@ from dsdb.sql.parse.session.result_partitions import parse_token
 from dsdb.sql.table.table_rows import out_of_range, rows_of
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.text_format import parse_text
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
 

@@ -17,7 +17,6 @@ from contextlib import closing
 from typing import TypeAlias, TypeVar
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.literal_parameters import (
     PLACEHOLDER_MIN,
@@ -37,6 +36,7 @@ from dsdb.sql.errors import SqlError, StatementTooComplexError
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
 from dsdb.sql.parse.trees import copy_of, find, find_all
 from dsdb.sql.text.fingerprint import Literals
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Datum
 
 PASSES_MAX = 6

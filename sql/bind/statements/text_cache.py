@@ -12,7 +12,6 @@ Invariants:
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.bind.literal_parameters import literal_nodes
@@ -21,6 +20,7 @@ from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statemen
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.resources.sized_cache import DropNotice, SizedCache
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, offsets_of, scan
+from dsdb.sqlglot_copy import exp
 
 TEXTS_MAX = 2_048
 TEXTS_BYTES_MAX = 32 << 20

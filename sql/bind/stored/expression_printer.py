@@ -15,8 +15,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.bind.facts import CALLS_FUNCTION, IS_DOMAIN_VALUE, IS_JSON_PATH, IS_WRITTEN_OUT, OF_EXTENSION, QUALIFIERS
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
@@ -41,6 +39,7 @@ from dsdb.sql.parse.trees import HAS_COMMAS, find, walk
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import BIT, unambiguous_name
+from dsdb.sqlglot_copy import exp
 
 BREAK = "\0"
 """Stands for a line break that replaces the blanks before it.  No text contains the character."""

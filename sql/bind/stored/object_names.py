@@ -14,8 +14,6 @@ Invariants:
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeAlias
 
-from sqlglot import exp
-
 from dsdb.sql.catalog.code.collations import of_stored_name, stored_name
 from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -32,6 +30,7 @@ from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import format_text
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.arrays import map_items
 
 FindType: TypeAlias = Callable[[Sequence[str]], SqlType | None]

@@ -13,8 +13,6 @@ import re
 from collections.abc import Iterator
 from functools import lru_cache
 
-from sqlglot import exp
-
 from dsdb.sql.bind.stored.expression_printer import BREAK, ExpressionPrinter, Level, Style
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.chains import set_operation_chain
@@ -22,6 +20,7 @@ from dsdb.sql.parse.dialect.nodes import CYCLE, ROW_VERSIONS, OverridingInsert, 
 from dsdb.sql.parse.parser import parse_expression, parse_stored
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import target_of
+from dsdb.sqlglot_copy import exp
 
 _QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
 """The word after GROUP BY, by sqlglot's value for it."""

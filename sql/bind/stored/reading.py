@@ -8,8 +8,6 @@ Invariants:
 from collections.abc import Sequence
 from functools import lru_cache
 
-from sqlglot import exp
-
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import HAS_IDS, HAS_POSITIONS, NAMED_COLUMNS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
@@ -28,6 +26,7 @@ from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_expression, parse_general
 from dsdb.sql.parse.trees import START, copy_of, find_all, walk
 from dsdb.sql.types.enum_labels import EnumLabels
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.parse.stored_escapes import with_stored_escapes

@@ -6,8 +6,6 @@
 A call or an operator without an id is a built-in one, whatever users create later.
 """
 
-from sqlglot import exp
-
 from dsdb.sql.bind.facts import IS_BUILT_IN, OF_EXTENSION
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
@@ -18,6 +16,7 @@ from dsdb.sql.parse.dialect.nodes import UserOperator, name_parts_of
 from dsdb.sql.parse.dialect.spellings import operation_of
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.text.characters import capped_int
+from dsdb.sqlglot_copy import exp
 
 
 def routine_id_of(call: exp.Expr) -> int | None:

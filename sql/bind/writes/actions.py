@@ -10,7 +10,6 @@ from functools import partial
 from typing import Any
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import VARIABLE
@@ -44,6 +43,7 @@ from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.sql.types.sql_type import BIGINT, TEXT
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.writes.carried_columns import carried_columns

@@ -8,8 +8,6 @@ from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import TypeAlias
 
-from sqlglot import exp
-
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.literal_parameters import slot_of
 from dsdb.sql.bind.queries.scope import QueryScope, RelationColumn
@@ -30,6 +28,7 @@ from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName, array_of
+from dsdb.sqlglot_copy import exp
 
 PathStep: TypeAlias = str | exp.Expr
 """The name of a field, or a subscript."""

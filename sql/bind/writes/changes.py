@@ -10,7 +10,6 @@ Invariants:
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.computed_values import computed_parameter
@@ -54,6 +53,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
+from dsdb.sqlglot_copy import exp
 
 
 def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
@@ -22,6 +21,7 @@ from dsdb.sql.ir.scalars import Cast, ColumnRef, Parameter, Scalar, column, conj
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
+from dsdb.sqlglot_copy import exp
 
 EXCLUDED = "excluded"
 

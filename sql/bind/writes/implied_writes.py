@@ -2,8 +2,6 @@
 
 from collections.abc import Collection, Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.bound_write import Action, Check, ImpliedWrite, SequenceDefault, Write
@@ -22,6 +20,7 @@ from dsdb.sql.parse.parser import ParsedStatement, parse_general
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.references import Reference
 from dsdb.sql.text.names import quoted_name
+from dsdb.sqlglot_copy import exp
 
 
 def bind_load(

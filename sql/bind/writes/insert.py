@@ -10,8 +10,6 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
@@ -35,6 +33,7 @@ from dsdb.sql.parse.trees import copy_of, find, outside_queries
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.parse.values_cells import CELLS, ValuesCells
 from dsdb.sql.types.sql_type import TEXT
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.long_values import CellColumn, parameter_table, parsed_rows

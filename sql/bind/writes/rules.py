@@ -7,7 +7,6 @@ Invariants:
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.reading import rule_tree
@@ -23,6 +22,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sqlglot_copy import exp
 
 _KnownRules: TypeAlias = dict[tuple[int, str], tuple[BoundRule, ...] | None]
 """By table id and command; None while they are being bound.  The number of paths that lead to one table can be exponential."""

@@ -1,7 +1,5 @@
 """Binds a statement that changes rows: INSERT, UPDATE, DELETE, MERGE, or any of these or a query with such statements in its WITH."""
 
-from sqlglot import exp
-
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BoundQuery
@@ -12,6 +10,7 @@ from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.writes import writes_in
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.writes.changes import bind_change, bind_merge

@@ -11,8 +11,6 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping, 
 from functools import cached_property, partial
 from typing import NamedTuple, Protocol
 
-from sqlglot import exp
-
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.virtual_columns import virtual_values
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
@@ -62,6 +60,7 @@ from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
 from dsdb.sql.types.collation import Locale
 from dsdb.sql.types.text_format import format_text
+from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source
 

@@ -1,7 +1,5 @@
 """Tells whether a view is automatically updatable: each of its rows must be one row of a table."""
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.reading import marked_tree, reference_of
@@ -14,6 +12,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS
 from dsdb.sql.parse.trees import outside_queries
+from dsdb.sqlglot_copy import exp
 
 _CLAUSES = {
     "distinct": "DISTINCT",

@@ -14,7 +14,6 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
@@ -41,6 +40,7 @@ from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import transition_key
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view

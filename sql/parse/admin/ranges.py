@@ -13,7 +13,6 @@ from enum import Enum
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
@@ -23,6 +22,7 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_value
 from dsdb.sql.ports.placement_constraints import PLACEMENT_RULES, REPLICAS_MAX, Constraints, read_constraints
 from dsdb.sql.text.characters import capped_int
+from dsdb.sqlglot_copy import exp
 
 _BYTES = deferrable_pattern(r"\s*(\d+)\s*([a-z]*)\s*", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "kb": 1000, "kib": 1 << 10, "mb": 1000**2, "mib": 1 << 20, "gb": 1000**3, "gib": 1 << 30}

@@ -14,9 +14,3 @@ Invariants:
 - Names, literals, parameters and calls carry the offsets of their token, counted from 0.
 - Each form that PostgreSQL lacks has the comment "Lenient", and is listed in docs/sql/queries.md.
 """
-
-import sqlglot.parser
-
-from dsdb.sqlglot_sources import check_sources
-
-check_sources(sqlglot.parser)

@@ -5,14 +5,13 @@ Each call is an `exp.Anonymous` with its name, except those of `_SPECIAL`.
 
 from collections.abc import Callable
 
-from sqlglot import exp
-
 from dsdb.sql.errors import WrongObjectTypeError
 from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.dialect.types import TypeGrammar
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.parse.trees import HAS_COMMAS
+from dsdb.sqlglot_copy import exp
 
 NORMAL_FORMS = ("NFC", "NFD", "NFKC", "NFKD")
 _FRAME_UNITS = ("ROWS", "RANGE", "GROUPS")

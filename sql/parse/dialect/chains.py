@@ -3,9 +3,8 @@
 The tree of a chain is as deep on its left side as the chain is long.  Code that walks it takes the links in a loop, from the innermost.
 """
 
-from sqlglot import exp
-
 from dsdb.sql.parse.dialect.nodes import UserOperator, symbol_of
+from dsdb.sqlglot_copy import exp
 
 _CLAUSES = ("with_", "order", "limit", "offset", "locks", "alias")
 

@@ -7,8 +7,6 @@ Lenient: all levels associate to the left, whereas PostgreSQL refuses `a < b = c
 
 from functools import lru_cache
 
-from sqlglot import exp
-
 from dsdb.sql.catalog.stored.texts import OPERATOR_SCHEMA
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
@@ -27,6 +25,7 @@ from dsdb.sql.parse.dialect.nodes import (
 from dsdb.sql.parse.dialect.xml_syntax import XmlGrammar
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, UNRESERVED, word_set
+from dsdb.sqlglot_copy import exp
 
 _OR, _AND, _NOT, _IS, _EQUALITY, _ORDER, _PATTERN, _OTHER, _SUM, _PRODUCT, _POWER, _ZONE, _COLLATE, _SIGN = range(1, 15)
 OTHER_LEVEL = _OTHER

@@ -1,12 +1,11 @@
 """The whole parser: adds INSERT, UPDATE, DELETE and MERGE to the grammar of queries."""
 
-from sqlglot import exp
-
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.nodes import CurrentOf, OverridingInsert, VersionedReturning
 from dsdb.sql.parse.dialect.queries import QueryGrammar
 from dsdb.sql.parse.dialect.sources import with_joins
+from dsdb.sqlglot_copy import exp
 
 
 class Parser(QueryGrammar):

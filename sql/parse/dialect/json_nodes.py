@@ -2,9 +2,8 @@
 
 from typing import ClassVar
 
-from sqlglot import exp
-
 from dsdb.sql.parse.dialect.nodes import CatalogCall
+from dsdb.sqlglot_copy import exp
 
 QUERY_CLAUSES = ("returning", "format", "path", "wrapper", "quotes", "on_empty", "on_error")
 """The clauses that JSON_QUERY shares with the columns of JSON_TABLE, in their order."""

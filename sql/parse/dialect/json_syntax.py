@@ -5,8 +5,6 @@ Lenient: none of its words is reserved.  A call without clauses is an ordinary o
 
 from collections.abc import Sequence
 
-from sqlglot import exp
-
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.parse.dialect.json_nodes import (
     ABSENT_ON_NULL,
@@ -20,6 +18,7 @@ from dsdb.sql.parse.dialect.json_nodes import (
     PassedValue,
 )
 from dsdb.sql.parse.dialect.operands import OperandGrammar
+from dsdb.sqlglot_copy import exp
 
 _CLAUSES = {
     "JSON": ("unique",),

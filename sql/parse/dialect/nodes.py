@@ -6,9 +6,8 @@ An infix operator is an `exp.Operator` with its symbol, unless `INFIX_NODES` has
 from collections.abc import Sequence
 from typing import ClassVar, NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.parse.trees import Fact, Flag
+from dsdb.sqlglot_copy import exp
 
 INFIX_NODES: dict[str, type[exp.Expr]] = {
     "OR": exp.Or, "AND": exp.And,

@@ -6,8 +6,6 @@ Invariants:
 
 from collections.abc import Callable
 
-from sqlglot import exp
-
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, NO_OPTIONAL_NAME
 from dsdb.sql.parse.dialect.calls import CallGrammar
@@ -15,6 +13,7 @@ from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, IS_NATIONAL
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.keywords import word_set
+from dsdb.sqlglot_copy import exp
 
 VALUE_WORDS: dict[str, type[exp.Expr]] = {
     "CURRENT_DATE": exp.CurrentDate,

@@ -2,10 +2,6 @@
 
 from typing import ClassVar
 
-from sqlglot import ErrorLevel, exp
-from sqlglot.dialects.postgres import Postgres
-from sqlglot.generators.postgres import PostgresGenerator
-
 from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonMember
 from dsdb.sql.parse.dialect.nodes import (
     HAS_PARENTHESES,
@@ -21,6 +17,7 @@ from dsdb.sql.parse.dialect.nodes import (
     XmlCall,
 )
 from dsdb.sql.parse.trees import copy_of, walk
+from dsdb.sqlglot_copy import ErrorLevel, Postgres, PostgresGenerator, exp
 
 
 class _Generator(PostgresGenerator):

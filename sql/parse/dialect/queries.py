@@ -1,13 +1,12 @@
 """The grammar of queries: WITH, SELECT, set operations, and the clauses that order, limit and lock their rows."""
 
-from sqlglot import exp
-
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.nodes import BREADTH, CYCLE, DEPTH, SearchedCTE
 from dsdb.sql.parse.dialect.sources import AS_OF, BEGINS_JOIN, SourceGrammar
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.keywords import FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, TOLERATED, word_set
+from dsdb.sqlglot_copy import exp
 
 _NO_BARE_LABEL = LABELS_AFTER_AS & (RESERVED | FUNCTION_NAMES)
 """Lenient: PostgreSQL also wants AS before `year`, `day` and some other words that are not reserved."""

@@ -6,8 +6,6 @@ As in sqlglot, a list is its first item and an `exp.Join` for each further one. 
 from collections.abc import Container
 from itertools import pairwise
 
-from sqlglot import exp
-
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.expressions import ExpressionGrammar
@@ -15,6 +13,7 @@ from dsdb.sql.parse.dialect.nodes import AliasedJoin
 from dsdb.sql.parse.dialect.operands import CONTINUES_QUERY, VALUE_WORDS
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.keywords import TOLERATED, word_set
+from dsdb.sqlglot_copy import exp
 
 BEGINS_JOIN = word_set("JOIN INNER LEFT RIGHT FULL CROSS NATURAL OUTER")
 AS_OF = ("AS", "OF", "SYSTEM", "TIME")

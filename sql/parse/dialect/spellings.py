@@ -12,11 +12,10 @@ from collections.abc import Callable, Sequence
 from functools import reduce
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.dialect.expressions import OTHER_LEVEL, level_of
 from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, SPELLING, SYMBOLS, Spelling, symbol_of
+from dsdb.sqlglot_copy import exp
 
 _FORMS = (exp.In, exp.Between, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Case, exp.Anonymous)
 _EQUALITIES = (exp.EQ, exp.NEQ)

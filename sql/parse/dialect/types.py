@@ -3,8 +3,6 @@
 from collections.abc import Container, Sequence
 from typing import TypeVar
 
-from sqlglot import exp
-
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.cursor import NO_NAME, Cursor
 from dsdb.sql.parse.dialect.nodes import SPELLING, Spelling, collation_node
@@ -14,6 +12,7 @@ from dsdb.sql.text.keywords import RESERVED, word_set
 from dsdb.sql.text.unicode import folded_name
 from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, FIELD_MASKS, IntervalFields
 from dsdb.sql.types.times.time_format import format_interval
+from dsdb.sqlglot_copy import exp
 
 E = TypeVar("E", bound=exp.Expr)
 _WORD, _QUOTED = TokenKind.WORD, TokenKind.QUOTED_NAME

@@ -3,12 +3,11 @@
 from collections.abc import Callable
 from typing import Any
 
-from sqlglot import exp
-
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.json_nodes import PassedValue
 from dsdb.sql.parse.dialect.json_syntax import JsonGrammar
 from dsdb.sql.parse.dialect.nodes import XmlCall, XmlColumn, without_parentheses
+from dsdb.sqlglot_copy import exp
 
 _Parts = dict[str, Any]
 """Of an `XmlCall`."""

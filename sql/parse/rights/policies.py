@@ -3,13 +3,13 @@
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.catalog.policies import ALL, COMMANDS
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.phrases import take_roles
+from dsdb.sqlglot_copy import exp
 
 
 class CreatePolicyStatement(msgspec.Struct, frozen=True, kw_only=True):

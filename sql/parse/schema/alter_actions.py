@@ -3,7 +3,6 @@
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.parse.cursor import TableName
@@ -11,6 +10,7 @@ from dsdb.sql.parse.schema.constraints import Constraint, Timing
 from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.parse.schema.tables import ColumnDefinition
+from dsdb.sqlglot_copy import exp
 
 
 class AddColumn(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,7 +7,6 @@ from itertools import count, takewhile
 from typing import NamedTuple, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
@@ -25,6 +24,7 @@ from dsdb.sql.parse.schema.indexes import (
 )
 from dsdb.sql.parse.schema.storage import StorageParameter, take_tablespace, take_with
 from dsdb.sql.text.keywords import word_set
+from dsdb.sqlglot_copy import exp
 
 NOT_VALID, NO_INHERIT, DEFERRABLE = "NOT VALID", "NO INHERIT", "DEFERRABLE"
 ENFORCED, NOT_ENFORCED = "ENFORCED", "NOT ENFORCED"

@@ -10,7 +10,6 @@ COMMENT ON CONSTRAINT name ON DOMAIN name IS …
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, TableName
@@ -19,6 +18,7 @@ from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.phrases import take_before_name, take_cascade, take_collation
 from dsdb.sql.parse.schema.constraints import NOT_VALID, take_constraint_name, take_marks
 from dsdb.sql.parse.schema.objects import CommentStatement, Definition, take_comment
+from dsdb.sqlglot_copy import exp
 
 _OF_TABLES = {"UNIQUE": "unique", "PRIMARY": "primary key", "REFERENCES": "foreign key", "FOREIGN": "foreign key", "EXCLUDE": "exclusion"}
 

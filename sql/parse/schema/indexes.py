@@ -11,7 +11,6 @@ CLUSTER [(options) | VERBOSE] [table [USING index] | index ON table]
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
@@ -20,6 +19,7 @@ from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES
 from dsdb.sql.parse.phrases import switch_of, take_cascade, take_options, take_relation
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.schema.storage import StorageParameter, take_parameters, take_tablespace, take_with
+from dsdb.sqlglot_copy import exp
 
 
 class ColumnName(NamedTuple):

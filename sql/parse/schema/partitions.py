@@ -5,13 +5,13 @@ FOR VALUES IN (value, …) | FROM (value, …) TO (value, …) | WITH (MODULUS n
 """
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import DuplicateObjectError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_signed
 from dsdb.sql.parse.schema.indexes import IndexKey, take_index_key
+from dsdb.sqlglot_copy import exp
 
 
 class PartitionBy(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,11 +1,10 @@
 """Parses CREATE [OR REPLACE] RULE name AS ON command TO table [WHERE condition] DO [ALSO | INSTEAD] {NOTHING | statement}."""
 
-from sqlglot import exp
-
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sqlglot_copy import exp
 
 
 class CreateRuleStatement(Definition, frozen=True, kw_only=True):

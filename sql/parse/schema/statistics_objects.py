@@ -4,13 +4,12 @@ CREATE STATISTICS [[IF NOT EXISTS] name] [(kind, …)] ON column | (expression),
 ALTER STATISTICS [IF EXISTS] name SET STATISTICS target | DEFAULT
 """
 
-from sqlglot import exp
-
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.phrases import take_relation, take_signed
 from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sqlglot_copy import exp
 
 
 class CreateStatisticsStatement(Definition, frozen=True, kw_only=True):

@@ -10,7 +10,6 @@ Not here: `constraints`, and which clauses of a column contradict each other (`d
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
@@ -31,6 +30,7 @@ from dsdb.sql.parse.schema.sequences import SequenceOptions, take_always, take_i
 from dsdb.sql.parse.schema.storage import Persistence, StorageParameter, take_access_method, take_tablespace, take_with, take_with_data
 from dsdb.sql.parse.session.calls import ExecuteStatement, parse_execute
 from dsdb.sql.text.keywords import word_set
+from dsdb.sqlglot_copy import exp
 
 _LIKE_OPTIONS = ("COMMENTS", "COMPRESSION", "CONSTRAINTS", "DEFAULTS", "GENERATED", "IDENTITY", "INDEXES", "STATISTICS", "STORAGE")
 _NO_COLUMN = word_set("ANY CASE CONSTRAINT FROM LIKE NOT SELECT UNIQUE VARIADIC")

@@ -6,7 +6,6 @@ Not here: DROP, ALTER and COMMENT ON (`objects`), and ENABLE or DISABLE (`alter_
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, TRUNCATE
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -16,6 +15,7 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_value
 from dsdb.sql.parse.schema.constraints import DEFERRABLE, Timing, take_marks, timing_of
 from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sqlglot_copy import exp
 
 
 class TransitionName(NamedTuple):

@@ -8,7 +8,6 @@ ALTER TYPE name ADD ATTRIBUTE a type, DROP ATTRIBUTE [IF EXISTS] a, ALTER ATTRIB
 from typing import Literal
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, TableName, repeated_option
@@ -16,6 +15,7 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.phrases import take_cascade, take_collation
 from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sqlglot_copy import exp
 
 _RANGE_NAMES = ("subtype_opclass", "collation", "subtype_diff", "multirange_type_name")
 """The options of a range whose values are names."""

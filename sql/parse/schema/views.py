@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.schema.storage import Persistence, StorageParameter, take_access_method, take_tablespace, take_with, take_with_data
+from dsdb.sqlglot_copy import exp
 
 
 class CreateViewStatement(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,12 +4,12 @@ CALL name(arguments)      DO [LANGUAGE name] 'code'      EXECUTE name [(expressi
 """
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.cursor import repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_before_name, take_text
+from dsdb.sqlglot_copy import exp
 
 
 class CallStatement(msgspec.Struct, frozen=True):

@@ -16,13 +16,13 @@ The client runs `IMPORT INTO t FROM 'files'` itself, with these statements (`dsd
 from enum import Enum
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.transfer.copy_format import VERBOSITIES, ValueOptions
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.parse.transfer.copy_command import take_head

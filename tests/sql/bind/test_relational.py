@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 import pytest
 import trio
-from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.synchronous_calls import never_run
@@ -27,6 +26,7 @@ from dsdb.sql.ir.rewriting import (
 )
 from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, column_for
 from dsdb.sql.parse.parser import parse_statements
+from dsdb.sqlglot_copy import exp
 from tests.sql.bind.test_bound_statements import with_table
 
 TEXTS = (

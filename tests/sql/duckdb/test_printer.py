@@ -4,7 +4,6 @@ import random
 from collections.abc import Iterator
 
 import pytest
-from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.scalars.binder import BindContext
@@ -15,6 +14,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, array_of
+from dsdb.sqlglot_copy import exp
 
 FORMS = {
     "I": [

@@ -2,7 +2,6 @@ import logging
 import time
 
 import pytest
-from sqlglot import exp
 
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -19,6 +18,7 @@ from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.schema.tables import TruncateStatement
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
+from dsdb.sqlglot_copy import exp
 
 
 def one(sql: str) -> object:

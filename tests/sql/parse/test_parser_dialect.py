@@ -1,13 +1,6 @@
 """The grammar of queries and writes: what it refuses, the forms beyond PostgreSQL's that it keeps, and the texts of released versions."""
 
-import subprocess
-import sys
-from importlib.machinery import EXTENSION_SUFFIXES
-from pathlib import Path
-from types import ModuleType
-
 import pytest
-import sqlglot
 
 import dsdb
 from dsdb.sql.bind.stored.printer import parse_query, query_text
@@ -15,7 +8,6 @@ from dsdb.sql.errors import SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.parser import parse_part, parse_statements
 from dsdb.sql.resources.limits import NESTING_MAX
-from dsdb.sqlglot_sources import check_sources
 
 REFUSED = """
 UPDATE t SET a = 0 WHERE id = 1 ▸WHERE true
@@ -103,23 +95,6 @@ def test_nesting_works_up_to_its_limit(form: str) -> None:
 def test_joins_that_nest_without_parentheses_have_a_limit_too() -> None:
     with pytest.raises(StatementTooComplexError):
         parse_statements("SELECT FROM t" + " JOIN t" * 5_000 + " ON true" * 5_000)
-
-
-def test_compiled_modules_beside_sqlglot_are_not_loaded(tmp_path: Path) -> None:
-    (package := tmp_path / "sqlglot").mkdir()
-    for path in Path(sqlglot.__file__).parent.iterdir():
-        if path.is_dir() or path.suffix == ".py":
-            (package / path.name).symlink_to(path)
-    (package / f"parser{EXTENSION_SUFFIXES[0]}").write_text("Loading this fails.")
-    program = "import sys; sys.path.insert(0, sys.argv[1]); import dsdb, sqlglot; print(sqlglot.parser.__file__)"
-    assert subprocess.check_output([sys.executable, "-c", program, tmp_path], text=True).strip() == str(package / "parser.py")
-
-
-def test_a_compiled_sqlglot_that_is_loaded_already_gives_advice() -> None:
-    module = ModuleType("sqlglot.parser")
-    module.__file__ = f"parser{EXTENSION_SUFFIXES[0]}"
-    with pytest.raises(ImportError, match="pip uninstall sqlglotc"):
-        check_sources(module)
 
 
 def test_default_in_parentheses_is_no_column() -> None:

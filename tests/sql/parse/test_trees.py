@@ -3,7 +3,6 @@
 from collections.abc import Callable
 
 import pytest
-from sqlglot import exp
 
 from dsdb.sql.bind.facts import FIELD_PLACE
 from dsdb.sql.bind.queries.scope import QueryScope
@@ -13,6 +12,7 @@ from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import START, copy_of, walk
 from dsdb.sql.parse.type_names import KNOWN_TYPE
 from dsdb.sql.types.sql_type import BIGINT, INT
+from dsdb.sqlglot_copy import exp
 
 TEXT = "CASE WHEN a IN (1, 2) THEN sum(b ORDER BY c) ELSE (SELECT d::int FROM t JOIN u USING (e)) END"
 

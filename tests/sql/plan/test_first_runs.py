@@ -20,7 +20,7 @@ BUDGETS = {
     f"{JOIN} WHERE o.id = 7": 89_044,
     f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 109_296,
 }
-COUNTED = ("sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
+COUNTED = ("dsdb_sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
 
 
 def test_first_runs_keep_their_budgets() -> None:

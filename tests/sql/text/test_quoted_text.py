@@ -12,8 +12,6 @@ from pathlib import Path
 import msgspec
 import pytest
 import trio
-from sqlglot import exp
-from sqlglot.dialects.postgres import Postgres
 
 from dsdb.cli.shell.runner import fill_in
 from dsdb.cli.shell.statement_text import StatementSplitter
@@ -32,6 +30,7 @@ from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import name_parts, quoted_text
 from dsdb.sql.text.scanner import unquoted
+from dsdb.sqlglot_copy import Postgres, exp
 from tests.sql.conformance import LocalDatabase
 
 PARSER_FILES = sorted(Path(parse.__file__).parent.rglob("*.py"))

@@ -10,8 +10,6 @@ import re
 from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
@@ -67,6 +65,7 @@ from dsdb.sql.parse.trees import copy_of, find, find_all, walk
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.times.time_fields import clock_word
+from dsdb.sqlglot_copy import exp
 
 _WITHOUT_OPERANDS = (exp.Column, exp.Identifier, exp.Literal, exp.Boolean, exp.Cast, exp.DataType)
 """Most defaults and keys have only these nodes, and need no binding."""

@@ -21,8 +21,6 @@ Not here: the schemas of types and of names that only an extension has (`display
 from collections.abc import Callable, Sequence
 from functools import reduce
 
-from sqlglot import exp
-
 from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, column_types, is_query, quantified
 from dsdb.sql.bind.facts import IS_WRITTEN_OUT, OF_EXTENSION
 from dsdb.sql.bind.scalars.conditions import row_of
@@ -36,6 +34,7 @@ from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, is_not_in, symbol_of, 
 from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
+from dsdb.sqlglot_copy import exp
 
 _ORDERS: dict[type[exp.Expr], type[exp.Expr]] = {exp.LT: exp.LT, exp.LTE: exp.LT, exp.GT: exp.GT, exp.GTE: exp.GT}
 """Operators of order, each with its strict form."""

@@ -13,8 +13,6 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
-from sqlglot import exp
-
 from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, is_query, quantified
 from dsdb.sql.bind.definitions.deparse.query_names import branches_of, is_sort_key, shows_names
 from dsdb.sql.bind.facts import CALLS_FUNCTION, TAKES_JSON_PATH
@@ -46,6 +44,7 @@ from dsdb.sql.types.sql_type import (
     TypeName,
     array_of,
 )
+from dsdb.sqlglot_copy import exp
 
 _ARITHMETIC = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Pow)
 _PATTERNS = (exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)

@@ -9,14 +9,13 @@ Invariants:
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from sqlglot import exp
-
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of, noting
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.dialect.chains import set_operation_chain
 from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.sqlglot_copy import exp
 
 
 def annotate_types(tree: exp.Expr, bind: Callable[[exp.Expr], object], parameters: Sequence[SqlType] = ()) -> None:

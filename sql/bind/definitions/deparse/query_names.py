@@ -10,14 +10,13 @@ Invariants:
 from collections.abc import Iterator, Mapping, Set
 from itertools import count
 
-from sqlglot import exp
-
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.stored.notes import annotation_of
 from dsdb.sql.parse.trees import copy_of, find, find_all, walk
 from dsdb.sql.parse.writes import WRITES
+from dsdb.sqlglot_copy import exp
 
 _OF_ONE_COLUMN = frozenset({"generate_series", "generate_subscripts", "regexp_split_to_table", "string_to_table", "unnest"})
 """Functions in FROM whose column has the name of their alias, unless they return rows."""

@@ -13,8 +13,6 @@ the same if either name also means something else:     UPDATE u AS t SET b = t.b
 from collections import Counter
 from collections.abc import Iterator
 
-from sqlglot import exp
-
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.facts import REFERENCE
 from dsdb.sql.bind.queries.output_names import output_name
@@ -25,6 +23,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
+from dsdb.sqlglot_copy import exp
 
 
 class TableRenamer:

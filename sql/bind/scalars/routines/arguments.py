@@ -5,8 +5,6 @@ make_interval(days => 2)   ─▶   make_interval(0, 0, 0, 2, 0, 0, 0)       for
 
 from typing import ClassVar, NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
@@ -15,6 +13,7 @@ from dsdb.sql.functions import BY_NAME
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import copy_of, walk, without_positions
+from dsdb.sqlglot_copy import exp
 
 _PATH = "target path vars='{}' silent=false"
 _MOMENT = "year month mday hour min sec"

@@ -6,14 +6,13 @@ f(a int, r pair)      $1, a, f.a        r.x, f.r.x: a field        r.*: all fiel
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sqlglot import exp
-
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.postgres_versions import POSTGRES_15, PostgresVersion
 from dsdb.sql.errors import InvalidFunctionDefinitionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import VOID, SqlType
+from dsdb.sqlglot_copy import exp
 
 
 class InputName(NamedTuple):

@@ -11,7 +11,6 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
@@ -48,6 +47,7 @@ from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import START, copy_of, find
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, VOID, SqlType, array_of
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.parent_rows import as_parent_row

@@ -16,7 +16,6 @@ from itertools import combinations
 from typing import TypeAlias
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items, as_query
@@ -35,6 +34,7 @@ from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
 from dsdb.sql.types.type_ids import type_modifier
+from dsdb.sqlglot_copy import exp
 
 PAIRED_OPERANDS_MAX = 8
 """The first operands of an expression, whose casts are tried alone and in pairs."""

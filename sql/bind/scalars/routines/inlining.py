@@ -15,7 +15,6 @@ from contextvars import ContextVar
 from functools import lru_cache
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.scalars.binder import BindContext, Binder, ScopeColumn
@@ -46,6 +45,7 @@ from dsdb.sql.parse.writes import writes_in
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import TEXT, VOID, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
+from dsdb.sqlglot_copy import exp
 
 DEPTH_MAX = 8
 """Inlined calls within each other."""

@@ -13,8 +13,6 @@ Invariants:
 from collections.abc import Sequence
 from functools import partial
 
-from sqlglot import exp
-
 from dsdb.sql.bind.scalars.arrays import as_array, as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, is_text_list, is_unknown
@@ -39,6 +37,7 @@ from dsdb.sql.parse.dialect.spellings import Operation, compared_pairs, compares
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.sql_type import BOOL, UNKNOWN, SqlType, array_of
+from dsdb.sqlglot_copy import exp
 
 
 def bind_user_operator(node: exp.Expr, binder: Binder) -> Scalar | None:

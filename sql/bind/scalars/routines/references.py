@@ -9,7 +9,6 @@ from functools import cache
 from typing import NamedTuple
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.arrays import items_of
@@ -53,6 +52,7 @@ from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import copy_of, find_all, without_positions
 from dsdb.sql.types.sql_type import BOOL, RECORD, TEXT, TRIGGER, UNKNOWN, VARCHAR, SqlType
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call

@@ -12,7 +12,6 @@ Invariants:
 from collections.abc import Sequence
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
@@ -36,6 +35,7 @@ from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named
 from dsdb.sql.types.search.dictionaries import REGDICTIONARY
 from dsdb.sql.types.sql_type import TEXT
+from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
     from dsdb.sql.catalog.stored.dictionary_values import value_of_dictionary
