@@ -37,9 +37,6 @@ CLUSTER_OF_LAST_RELEASE = 6
 """Nodes of this version serve beside those of the last release, but only in a cluster of this format.  Older clusters upgrade with all
 nodes stopped (`in_effect`)."""
 
-CLUSTER_WITH_ROW_PAGES = 6
-"""From this version on, runs of blocks may have a copy by row.  Older nodes would neither send nor delete its pages."""
-
 CLUSTER_OF_SILENT_NODES = 4
 """Nodes before 0.5 do not say which format they know.  It is at most this one."""
 

@@ -195,8 +195,7 @@ class IndexCopies:
         # The copy knows only the present layout.
         values = [target.value(source.decode(value)) if source.table.layouts else value for _, value in found]
         writes: dict[bytes, bytes | None] = dict(zip(keys, values))
-        if txn.may_detach:
-            await detach_writes(target, writes)
+        await detach_writes(target, writes)
         await _put(txn, keys, [*filter(None, writes.values())])
         await turn()
         return len(found), sum(map(len, values))
@@ -208,7 +207,7 @@ class IndexCopies:
         stage = LeafStage(scan=source.scan(places, [f"c{at}" for at in places], spans=(span,)), ordered=True)
 
         async def singles(few: Ordered) -> None:
-            await _put(txn, few.keys, values_of(target, few, txn.may_detach))
+            await _put(txn, few.keys, values_of(target, few))
 
         out = BlockIngest(target, txn.block_writer(target.layout), singles, trio.lowlevel.checkpoint, services.duckdb.spill_directory)
         async with (

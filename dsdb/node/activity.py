@@ -83,7 +83,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     parties: tuple[Party, ...] | None = None
     """Return only the sessions and transactions of these."""
     count_in: str | None = None
-    """Return only the number of sessions in this database.  Nodes of 0.5 ignore it."""
+    """Return only the number of sessions in this database."""
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -269,9 +269,9 @@ class Activity:
         return sum(reply.count for reply in replies.values())
 
     async def count_sessions_in(self, database: str) -> int:
-        """Count the sessions in a database at all nodes that answer.  Nodes of 0.5 list theirs instead."""
-        replies, _ = await self._gather(ActivityRequest(sessions=True, count_in=database))
-        return sum(reply.count + sum(info.database == database for info in reply.sessions) for reply in replies.values())
+        """Count the sessions in a database at all nodes that answer."""
+        replies, _ = await self._gather(ActivityRequest(count_in=database))
+        return sum(reply.count for reply in replies.values())
 
     async def slow_statements(self) -> tuple[list[SlowStatementInfo], list[str]]:
         """Return the slowest statements of all nodes, by node, and a sentence for each gap."""

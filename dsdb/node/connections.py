@@ -12,8 +12,8 @@ Invariants:
   node keeps trying.
 - At most OPENINGS_MAX connections may still owe their first bytes.  One more closes the oldest, so silent clients never block others.
 - A client that is closed for a limit or a bug gets an error too: PostgreSQL's if its protocol is unknown, and an alert in a TLS handshake.
-- Clients wait in a `LogInQueue` before their handshake, and those that cause an overload in one of their own.  Nodes never wait, except
-  those of 0.5 with TLS, nor do requests to cancel in plain text.
+- Clients wait in a `LogInQueue` before their handshake, and those that cause an overload in one of their own.  Nodes never wait,
+  nor do requests to cancel in plain text.
 """
 
 import itertools

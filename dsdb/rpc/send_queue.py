@@ -143,7 +143,7 @@ class SendQueue:
 class AnswerCarrier:
     """Adds this node's answers for a peer to its own calls and messages of the same turn, which saves a send and a receive.
 
-        on the peer's connection     ◀── PING with a random token               version 0.5 ignores it, and sends none
+        on the peer's connection     ◀── PING with a random token
         on this node's connection    ──▶ CARRY token ◀── CARRY token            both connections end in the same process
                                      ──▶ calls, timestamp rounds, Raft's messages, answers
 

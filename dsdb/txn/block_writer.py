@@ -92,9 +92,7 @@ class BlockWriter:
         port_error: Callable[[KvError], PortError | SqlError],
         worker: Offload | None,
         traffic: Traffic,
-        may_detach: bool,
     ) -> None:
-        self.may_detach = may_detach
         self._layout = layout
         self._begin = begin
         self._port_error = port_error

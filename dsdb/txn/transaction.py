@@ -199,7 +199,7 @@ class KvTransaction(TxnLockedReads, eq=False):
     def block_writer(self, layout: RowLayout) -> BlockWriter:
         """Return a writer that writes many rows at once, as columnar blocks."""
         services = self._services
-        return BlockWriter(layout, self._begin_blocks, self.port_error, services.worker, services.cleaner.traffic, self.may_detach)
+        return BlockWriter(layout, self._begin_blocks, self.port_error, services.worker, services.cleaner.traffic)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:

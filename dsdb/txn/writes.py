@@ -38,8 +38,6 @@ WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
 COMMIT_TIMES = 5
 """A commit takes this many times the bytes of its buffer: also for its command, the log, and the writes to storage."""
-REFERENCES_SINCE = 6
-"""The first version of the cluster that stores large values apart."""
 STEP_KEYS = 512
 """Keys that one call of `write` adds at most, in about a millisecond."""
 
@@ -110,11 +108,6 @@ class TxnWrites(msgspec.Struct, eq=False):
         return port_error(error)
 
     # ---- Writing ----
-
-    @property
-    def may_detach(self) -> bool:
-        """Whether all nodes know rows with references."""
-        return self._services.cluster_format() >= REFERENCES_SINCE
 
     def put(self, key: bytes, value: bytes) -> None:
         """Buffer a write."""

@@ -73,7 +73,6 @@ CHANGES_MAX = 512
 """Length of the list of changes, in descriptors.  A node that is further behind reads the whole catalogue."""
 LATEST_VERSIONS = 16
 """Versions whose changes every commit stores.  The whole list is several times as large as a usual change."""
-_FORMAT_OF_EARLIER_CHANGES = 6
 READ_ROWS_MAX = 128
 """Descriptors that one request reads."""
 NEXT_ID_KEY = system_key("next_id", "descriptor")
@@ -318,9 +317,9 @@ async def write_changes(
         await pause_after(count)
     version, format = catalog.version + 1, await format_after(changes, max(catalog.format, least_format))
     txn.put(VERSION_KEY, _encode((version, format)))
-    recent, is_divided = (*catalog.recent, VersionChange(version, tuple(news))), format >= _FORMAT_OF_EARLIER_CHANGES
-    txn.put(CHANGES_KEY, _encode(_latest(recent[-LATEST_VERSIONS:] if is_divided else recent)))
-    if is_divided and version % LATEST_VERSIONS == 0:
+    recent = (*catalog.recent, VersionChange(version, tuple(news)))
+    txn.put(CHANGES_KEY, _encode(_latest(recent[-LATEST_VERSIONS:])))
+    if version % LATEST_VERSIONS == 0:
         txn.put(EARLIER_CHANGES_KEY, _encode(_latest(recent)))
     if cuts:
         txn.put(CUTS_KEY, _encode((version, cuts)))

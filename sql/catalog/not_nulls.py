@@ -9,7 +9,7 @@ A column stores only what differs from the default, so the tables of earlier ver
 
 Invariants:
 - The constraints of a table have different names.  A NOT NULL gives way, because sessions as 15 do not know of its name.
-- Sessions as 15 store no generated names.  Before cluster version 6 they drop a name in the definition of a column, as 0.5 did.
+- Sessions as 15 store no generated names.
 
 Not here: the actions of ALTER TABLE (`dsdb.sql.ddl.tables.not_nulls`).
 """
@@ -25,8 +25,6 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, NotNullDescriptor, Ta
 from dsdb.sql.errors import DuplicateObjectError
 from dsdb.sql.text.names import generated_name, quoted_name
 
-_SINCE = 6
-"""The first cluster version that stores names."""
 _PLAIN = NotNullDescriptor()
 
 
@@ -50,11 +48,6 @@ class NotNullConstraint(NamedTuple):
     def clause(self, *, is_named: bool) -> str:
         """Return it as a clause of its column."""
         return f"CONSTRAINT {quoted_name(self.name)} " * is_named + "NOT NULL" + " NO INHERIT" * self.stored.is_no_inherit
-
-
-def stores_names(catalog: Catalog) -> bool:
-    """Tell whether all nodes keep the names."""
-    return catalog.format >= _SINCE
 
 
 def not_nulls(table: TableDescriptor, is_taken: Callable[[str], object] = lambda _: False) -> dict[str, NotNullConstraint]:

@@ -19,8 +19,6 @@ PUBLIC_ID = -1
 """Stands for all roles, in grants."""
 OWNER_ID = -2
 """Stands for the owner of an object, and superusers, as those who have granted rights on it."""
-NEWER_RIGHTS_SINCE = 6
-"""The first version of the cluster that has MAINTAIN, and the predefined roles of PostgreSQL 18."""
 
 
 class Right(enum.IntFlag):

@@ -300,10 +300,6 @@ class Transaction(Protocol):
         It ignores the transaction's own writes, and records no read.
         """
 
-    @property
-    def may_detach(self) -> bool:
-        """Whether the cluster's version allows rows whose large values are stored apart."""
-
     def put(self, key: bytes, value: bytes) -> None:
         """Buffer a write."""
 
@@ -406,9 +402,6 @@ class Transaction(Protocol):
 
 class BlockWriter(Protocol):
     """Writes many rows at once, as columnar blocks that no other transaction sees before the commit.  Not while the transaction reads."""
-
-    may_detach: bool
-    """As of `Transaction`."""
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Call a function in a worker thread; at once where there are no threads, as in simulations."""

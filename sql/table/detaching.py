@@ -1,11 +1,9 @@
 """Detaches the large values of rows that are about to be written (`dsdb.storage.encoding.references`).
 
 Invariants:
-- Values are detached only in a cluster whose version allows it.  Placeholders occur in no other.
 - An entry of a secondary index is never changed.
 """
 
-import sys
 from collections.abc import Sequence
 
 import numpy as np
@@ -40,7 +38,7 @@ async def detach_writes(rows: TableRows, writes: dict[bytes, bytes | None]) -> N
                 await turn()
 
 
-def detached_columns(rows: TableRows, keys: Sequence[bytes], columns: Sequence[pa.Array], may_detach: bool) -> Sequence[pa.Array]:
+def detached_columns(rows: TableRows, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> Sequence[pa.Array]:
     """Return checked columns as `detach_columns` does, with references for their placeholders.  Raises ProgramLimitError."""
     if not rows.detachable:
         return columns
@@ -57,6 +55,4 @@ def detached_columns(rows: TableRows, keys: Sequence[bytes], columns: Sequence[p
             sizes += pc.binary_length(arrays[at]).fill_null(0).to_numpy()
         if sizes.max() > ROW_BYTES_MAX:
             raise rows.too_large(int(sizes.max()))
-    return detach_columns(
-        rows.layout, keys, arrays, references.ROW_BYTES_MIN if may_detach else sys.maxsize, by_row, inline=rows.inline_ids
-    )
+    return detach_columns(rows.layout, keys, arrays, references.ROW_BYTES_MIN, by_row, inline=rows.inline_ids)

@@ -85,25 +85,12 @@ def test_a_node_of_the_last_release_serves_until_the_version_is_raised(tmp_path:
         with pytest.raises(dsdb.NotSupportedError, match="while nodes run an older version of dsdb") as refused:
             run(new, f"SET CLUSTER SETTING version = {formats.CLUSTER}")
         assert "on node 1" in str(refused.value.detail)
-        for verb in ("SET CLUSTER SETTING", "ALTER DATABASE defaultdb SET", "ALTER ROLE root IN DATABASE defaultdb SET"):
-            with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
-                run(new, f"{verb} postgres_version = 18")
-        for text in (
-            "CREATE INDEX ON rest USING gist ((ARRAY[id]))",
-            "CREATE VIEW v AS SELECT ARRAY[1] + 2 AS items",
-            "CREATE VIEW v AS SELECT to_timestamp('2020 EST', 'YYYY TZ')",
-            "CREATE TABLE u (a text CHECK (to_number(a, 'rn') > 0))",
-            "CREATE TABLE u (a text CHECK (a !~ '[[.space.]]'))",
-            "GRANT MAINTAIN ON t TO PUBLIC",
-            "ALTER DEFAULT PRIVILEGES GRANT MAINTAIN ON TABLES TO PUBLIC",
-            "GRANT pg_maintain TO root",
-            "SET postgres_version = 18; GRANT ALL ON t TO PUBLIC",
-            "SET postgres_version = 18; CREATE TABLE u (a int CONSTRAINT given NOT NULL)",
-        ):
-            with pytest.raises(dsdb.NotSupportedError, match="older version of dsdb"):
-                run(new, text)
-        run(new, "GRANT ALL ON t TO PUBLIC")
-        run(new, """CREATE VIEW v AS SELECT to_timestamp('2020 of +01', 'YYYY "of" TZH')""")
+        # What the last release added needs no newer version.
+        run(new, "ALTER DATABASE defaultdb SET postgres_version = 18")
+        run(new, "GRANT MAINTAIN ON t TO PUBLIC")
+        run(new, "CREATE TABLE u (a int CONSTRAINT given NOT NULL)")
+        assert run(old, "SELECT conname FROM pg_constraint WHERE conrelid = 'u'::regclass") == [("given",)]
+        assert run(old, "SHOW CLUSTER SETTING version") == [(str(formats.CLUSTER_OF_LAST_RELEASE),)]
         old.terminate()
 
         old.launcher = LAUNCHER

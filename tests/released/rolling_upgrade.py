@@ -50,6 +50,7 @@ SHARED_SCHEMA = (
     "CREATE INDEX ON {0}.orders (lower(word)) WHERE s = 'open'",
     "CREATE VIEW {0}.unpaid AS SELECT loud FROM {0}.orders WHERE s = 'open'",
     "ALTER TABLE {0}.orders ALTER n TYPE BIGINT",
+    "CREATE VIEW {0}.within AS SELECT (1, 2.5) BETWEEN (1, 2) AND (3, 4) AS is_within, similar_escape('a%', NULL) AS pattern",
 )
 """Objects that one version creates and the other one uses."""
 MIGRATION = (
@@ -61,12 +62,7 @@ MIGRATION = (
     "NOTIFY migrated",
 )
 """A transaction with locks and a notification.  It must not wait for the end of an upgrade."""
-NEWEST_DEFINITIONS = (
-    "CREATE VIEW {}.patterns AS SELECT similar_escape('a%', NULL) AS pattern",
-    "CREATE TABLE {0}.copies (id INT DEFAULT nextval('{0}.numbers'), label TEXT DEFAULT 'n' || currval('{0}.numbers'))",
-    "CREATE VIEW {}.within AS SELECT (1, 2.5) BETWEEN (1, 2) AND (3, 4) AS is_within",
-    "CREATE VIEW {}.chain AS SELECT 1 AS n" + " UNION ALL SELECT 1" * 101,
-)
+NEWEST_DEFINITIONS: tuple[str, ...] = ()
 """No released version can read these, so they must wait for the end of an upgrade."""
 
 
@@ -125,6 +121,7 @@ class Upgrade:
             self.run(text.format(schema), creator)
         self.run(f"INSERT INTO {schema}.orders (word) VALUES ('a')", user)
         assert self.run(f"SELECT * FROM {schema}.unpaid", user) == [("A",)]
+        assert self.run(f"SELECT is_within FROM {schema}.within", user) == [(True,)]
         take = f"SELECT nextval('{schema}.numbers'), nextval('{schema}.orders_id_seq') FROM generate_series(1, 50)"
         with ThreadPoolExecutor(2) as threads:
             rows = [row for found in threads.map(lambda node: self.run(take, node), [creator, user] * 10) for row in found]

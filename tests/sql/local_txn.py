@@ -55,6 +55,7 @@ from dsdb.sql.ports.transactions import (
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.scans.changed_versions import changed_versions
+from dsdb.storage.encoding import references
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import EVERYTHING, Span, point_span
@@ -245,7 +246,7 @@ class LocalTransaction:
                 raise error("a row that was read has changed", *changed)
         self._read_ts = newer
 
-    is_full = may_detach = False
+    is_full = False
     has_flushed = has_waited_long = False
 
     async def wait_for_large(self) -> None:
@@ -360,6 +361,8 @@ class LocalTransaction:
         self._write(key, value, False)
 
     def _write(self, key: bytes, value: bytes | None, must_be_absent: bool) -> None:
+        if value is not None and references.has_references(value):
+            value = references.expand(value, {})  # this store keeps rows whole
         self._log.append((key, value, must_be_absent))
         self.writes[key] = value
         self._check([point_span(key)])

@@ -144,7 +144,7 @@ def test_a_store_behind_a_split_gets_the_lease_only_from_a_released_node_and_the
         assert store.descriptor(600) is None
         with pytest.raises(KvError, match="is behind"):
             await cluster.of(cluster.hosts[LEASEHOLDER]).store.serve(TransferLeaseRequest(600, store.identity.store_id))
-        # From here on the leaseholder acts as one of 0.5, which has no such check.
+        # From here on the leaseholder skips that check, so the store gets the lease while it is behind.
         monkeypatch.setattr("dsdb.store.replica.replica.Replica.stores_behind", lambda _: [])
         await transfer(cluster)
         with trio.fail_after(3):

@@ -36,7 +36,6 @@ from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import in_turn
-from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache, is_wide
 from dsdb.storage.columnar.folding import maintenance
@@ -393,9 +392,6 @@ class Folding:
             self._row_pages = policy
             self._context.to_fold.update(self._replicas)
 
-    def _allows(self, policy: RowPagePolicy) -> bool:
-        return self._row_pages >= policy and self._context.cluster_format.known >= formats.CLUSTER_WITH_ROW_PAGES
-
     async def _copy_rows(self) -> None:
         """Write row pages for a while: those that reads have asked for, and others if the cluster is idle."""
         context, look_s = self._context, self._context.config.fold_look_s
@@ -404,11 +400,11 @@ class Folding:
         def has_spare_time() -> bool:
             return context.traffic.active_at + look_s <= context.clock.now() < deadline
 
-        while misses.wanted and self._allows(RowPagePolicy.ON_DEMAND) and context.clock.now() < deadline:
+        while misses.wanted and self._row_pages >= RowPagePolicy.ON_DEMAND and context.clock.now() < deadline:
             _, key = misses.wanted.popitem()
             if (desc := next(iter(context.descriptors_from(key)), None)) is not None:
                 await self._attempt_copy(desc.range_id, partial(self._copy_block, key=key))
-        for range_id, pending in sorted(self._pending.items()) if self._allows(RowPagePolicy.AHEAD) and has_spare_time() else ():
+        for range_id, pending in sorted(self._pending.items()) if self._row_pages >= RowPagePolicy.AHEAD and has_spare_time() else ():
             if pending.is_looked_at and not pending.is_copied and has_spare_time():
                 await self._attempt_copy(range_id, partial(self._copy_wide_runs, may_go_on=has_spare_time))
 
@@ -432,7 +428,7 @@ class Folding:
 
     def _blocks_to_copy(self, replica: Replica) -> list[bytes]:
         """Return the last keys of the blocks that have a wide run without row pages."""
-        if not (replica.has_blocks and self._allows(RowPagePolicy.AHEAD) and self._may_fold(replica)):
+        if not (replica.has_blocks and self._row_pages >= RowPagePolicy.AHEAD and self._may_fold(replica)):
             return []
         entries = self._context.blocks.entries(replica.descriptor.span)
         return [entry.last_key for entry in entries if any(is_wide(run) and run.row_pages is None for run in entry.each_run)]

@@ -28,7 +28,7 @@ from dsdb.kv.ids import StoreId
 from dsdb.store.shared.messages import SupportGrant, SupportRequest
 
 PAUSE_S = 2.0
-"""The pause that a store of a released version announces before it collects garbage, and the longest grace period."""
+"""The longest grace period, by which a promise outlasts a pause of the supported store."""
 FAR_S = 0.008
 """From this round-trip time on, saving one is worth a further message and a follower that cannot batch (rule 66)."""
 ROUND_TRIPS_KEPT = 8
@@ -127,7 +127,7 @@ class Liveness:
             self._periods[sender] = new_period
             self._incarnations[sender] = request.incarnation
         duration_s, grace_s = min(request.duration_s, self._duration_s), min(request.grace_s, PAUSE_S)
-        until = now + duration_s + (PAUSE_S if request.will_pause else grace_s)
+        until = now + duration_s + grace_s
         self._promises[sender] = max(self._promises.get(sender, until), until)
         return SupportGrant(request.incarnation, request.sent_at, duration_s, self._periods[sender], 0.0, grace_s), is_new
 

@@ -43,7 +43,7 @@ class SupportRequest(msgspec.Struct, frozen=True, array_like=True, gc=False):
     may_wait: bool = False
     """The grant may wait for the next frame to the asking store, whose current promise still lasts a while."""
     will_pause: bool = False
-    """Only released versions set it, before they are silent for a moment: the promise lasts longer by that pause."""
+    """Not used.  The field keeps its place for nodes of the last release."""
     is_far: bool = False
     """The sender has measured a long round trip to the receiver, which measures none unless it leads a range too."""
     grace_s: float = 0.0
@@ -154,7 +154,7 @@ class Delays(NamedTuple):
 
 
 class HealthReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Whether the sender is fit for leases.  Released versions neither send nor read it."""
+    """Whether the sender is fit for leases."""
 
     delays: Delays
     gross: Delays
@@ -240,7 +240,7 @@ class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True)
     oracle_starts: tuple[OracleStart, ...] = ()
     large_indexes: tuple[Span, ...] = ()
     sums_crcs: bool = False
-    """The checksum of the stream covers only the CRCs of the chunks; since format 6."""
+    """The checksum of the stream covers only the CRCs of the chunks.  A node of 0.6 sets it once it has learned of format 6."""
     is_urgent: bool = False
     """The range lacks a copy."""
 

@@ -26,7 +26,6 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader, StoreFrame, Transport, TransportError
 from dsdb.store.snapshots.throttle import Throttle
-from dsdb.store.state.chunks import FILES_FORMAT
 from dsdb.store.state.stored_state import read_applied, read_replicated
 
 log = logging.getLogger("dsdb.store")
@@ -228,7 +227,7 @@ class SnapshotSender:
                 intents=applied.intents,
                 snapshot_id=self._context.chance.getrandbits(62),
                 merge=state.merge,
-                sums_crcs=self._context.cluster_format.known >= FILES_FORMAT,
+                sums_crcs=True,
                 is_urgent=is_urgent,
             )
             log.info("range %d: sending a Raft snapshot at %d to replica %d on store %d", replica.range_id, applied.index, to, store)

@@ -8,7 +8,6 @@ A byte in a file is written once.  One in META is written four times, but a file
 Invariants:
 - A file has keys of one section only, so no key of another range lies between its first and its last.
 - Directory entries of blocks go through write batches, because the caches follow them there.
-- A store that the last release may still open stages no files.
 - A cancellation loses no chunk that is counted, and repeats none.
 """
 
@@ -20,7 +19,7 @@ from dsdb.scheduler import turn
 from dsdb.storage.engine.port import Family, FileWriter, StagedFile, WriteBatch
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import SnapshotHeader, TransportError
-from dsdb.store.state.chunks import END, FILES_FORMAT, Section, StreamChecksum, open_chunk, sections
+from dsdb.store.state.chunks import END, Section, StreamChecksum, open_chunk, sections
 from dsdb.store.state.stored_state import META, Installing, staging_key
 
 RunBlocking: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
@@ -49,8 +48,7 @@ class Staging:
         """A stream is delivering chunks."""
         self.heard_at = context.clock.now()
         # Only the senders that sum CRCs send the keys of blocks in order.
-        has_files = header.sums_crcs and context.cluster_format.known >= FILES_FORMAT
-        self._sections = [each for each in sections(header.descriptor.span) if has_files and each.family is not Family.INDEX]
+        self._sections = [each for each in sections(header.descriptor.span) if header.sums_crcs and each.family is not Family.INDEX]
         """Those that may become files."""
         self._section: Section | None = None
         """That of the last chunk, if it is one of them."""

@@ -40,8 +40,6 @@ PROVISIONAL = "provisional"
 
 _FAMILIES = (Family.DELTA, Family.BLOCK, Family.INDEX)
 _CRC_BYTES = 4
-FILES_FORMAT = 6
-"""From this format of the cluster on, streams sum only CRCs, and receivers stage table files."""
 
 
 class Section(NamedTuple):

@@ -97,7 +97,7 @@ def merged(descriptor: RangeDescriptor, contents: FrozenContents) -> RangeDescri
 
 
 def as_frozen(state: ReplicatedState) -> RangeDescriptor:
-    """Return the descriptor, for a frozen range with the generation of its freeze.  A leader of 0.5 lets rival attempts raise that."""
+    """Return the descriptor, for a frozen range with the generation of its freeze.  In logs of 0.5, rival attempts have raised it."""
     if state.merge is None or not is_frozen(state):
         return state.descriptor
     return replace(state.descriptor, generation=state.merge.attempt.right_generation + 1)

@@ -13,7 +13,6 @@ from dsdb.sql.bind.stored.expression_printer import Level
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.code.named_types import named_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
-from dsdb.sql.catalog.not_nulls import stores_names
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of, next_value_text
 from dsdb.sql.catalog.stored.texts import Use
@@ -46,9 +45,7 @@ def changed_domain(domain: DomainDescriptor, action: DomainAction, binder: State
         case SetRequired(is_required=False):
             return _replace(domain, is_required=False, not_null_name="", not_null_comment=None)
         case SetRequired():
-            is_kept = action.is_added or binder.session.settings.postgres.names_not_null or stores_names(binder.catalog)
-            name = action.name if action.name and is_kept else ""
-            return domain if domain.is_required else _replace(domain, is_required=True, not_null_name=name)
+            return domain if domain.is_required else _replace(domain, is_required=True, not_null_name=action.name or "")
         case ChangeCheck() if means_not_null(action, domain, binder):
             return changed_domain(domain, SetRequired(False), binder) if action.fields is None else _changed_not_null(domain, action.fields)
         case AddCheck():

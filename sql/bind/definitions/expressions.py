@@ -41,7 +41,7 @@ SESSION_CALLS = SEQUENCE_CALLS | {
     *("pg_backend_pid", "pg_current_snapshot", "txid_current_snapshot"),
     *("pg_current_wal_lsn", "pg_current_wal_flush_lsn", "pg_current_wal_insert_lsn"),
 }
-"""Those of them, and of the functions with effects, that defaults and views may call, since format 6."""
+"""Those of them, and of the functions with effects, that defaults and views may call."""
 _OTHER_ZONE = "Pacific/Kiritimati"
 """A zone far from UTC.  An expression depends on the time zone if it binds differently there."""
 

@@ -6,17 +6,15 @@ first version as `since`.  This runs only until an upgrade is finished.
 Not here: new fields of descriptors (`dsdb.sql.catalog.released.catalog_format`), and the bodies of routines, which fail only when called.
 """
 
-import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
-from dsdb.sql.bind.definitions.expressions import SESSION_CALLS
 from dsdb.sql.bind.definitions.queries import bind_definition, row_scope
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.stored.notes import note_since, noting
+from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import type_of_name
 from dsdb.sql.bind.stored.reading import policy_condition, rule_tree, stored_tree, trigger_condition, view_query
 from dsdb.sql.bind.writes.triggers import condition_scope
@@ -27,17 +25,11 @@ from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.released.catalog_format import new_descriptors
-from dsdb.sql.catalog.stored.domain_defaults import is_next_value_text
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
 from dsdb.sql.parse.trees import walk
 from dsdb.sqlglot_copy import exp
-
-_NEWER_FIELDS = {"to_timestamp": "TZ(?![HM])|OF", "to_date": "TZ(?![HM])|OF", "to_number": "RN"}
-"""The fields of a pattern that nodes read from version 6 on, by function."""
-_NAMED_CHARACTER = r"\[([.=])[\w-]{2,}\1\]"
-"""As in the regular expression `[[.space.]]`, which nodes read from version 6 on."""
 
 
 def format_of_texts(session_in: Callable[[str], Session], catalog: Catalog, changes: Changes) -> int:
@@ -64,7 +56,7 @@ def _of_table(table: TableDescriptor, known: set[str], binder: StatementBinder) 
         if text in known:
             continue
         if use is Use.QUERY:
-            yield _with_noted_calls(view_query(table, binder.names)), None
+            yield view_query(table, binder.names), None
         elif isinstance(holder, TriggerDescriptor):
             yield trigger_condition(table, holder, binder.names), condition_scope(table)
         elif isinstance(holder, RuleDescriptor):
@@ -72,29 +64,18 @@ def _of_table(table: TableDescriptor, known: set[str], binder: StatementBinder) 
         elif isinstance(holder, PolicyDescriptor):
             yield policy_condition(table, holder, binder.names, of_new_rows=text == holder.check), row_scope(table, binder)
         else:
-            yield _with_noted_calls(stored_tree(text, use, table, binder.names)), row_scope(table, binder)
+            yield stored_tree(text, use, table, binder.names), row_scope(table, binder)
 
 
 def _of_domain(domain: DomainDescriptor, binder: StatementBinder) -> Iterator[tuple[exp.Expr, QueryScope | None]]:
     for text in filter(None, [domain.default, *[check.expression for check in domain.checks]]):
-        tree = stored_tree(text, Use.CHECK, None, binder.names)
-        yield tree if is_next_value_text(text) else _with_noted_calls(tree), value_scope(domain.base)
-
-
-def _with_noted_calls(tree: exp.Expr) -> exp.Expr:
-    """Note the functions that older nodes have, but do not expect in a default or a view."""
-    if any(isinstance(node, exp.Anonymous) and node.name in SESSION_CALLS for node in walk(tree)):
-        note_since(6)
-    return tree
+        yield stored_tree(text, Use.CHECK, None, binder.names), value_scope(domain.base)
 
 
 def _since(node: exp.Expr) -> int:
-    """Return the first version with the type or the pattern that a parsed node names."""
+    """Return the first version with the type that a parsed node names."""
     if isinstance(node, exp.DataType) and (type_ := type_of_name(node)) is not None:
         return type_.name.since
     if isinstance(node, exp.Anonymous) and node.name in TYPE_CODES:
         return TYPE_CODES[node.name].since
-    if isinstance(node, exp.Anonymous) and node.name in _NEWER_FIELDS:
-        patterns = [re.sub('"[^"]*"', " ", each.name) for part in node.expressions[1:] for each in walk(part) if each.is_string]
-        return 6 if re.search(_NEWER_FIELDS[node.name], " ".join(patterns), re.IGNORECASE) else 1
-    return 6 if node.is_string and re.search(_NAMED_CHARACTER, node.name) else 1
+    return 1

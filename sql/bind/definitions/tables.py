@@ -30,7 +30,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.not_nulls import changed_not_null, inheritable_not_nulls, stores_names
+from dsdb.sql.catalog.not_nulls import changed_not_null, inheritable_not_nulls
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.catalog.stored.texts import Use, ids_in
 from dsdb.sql.errors import (
@@ -218,7 +218,7 @@ class _Reader:
         if column is None:
             raise UndefinedColumnError(f'column "{name.name}" of relation "{self._name}" does not exist', position=name.position)
         column.change(nullable=False)
-        if new.name and (new.is_constraint or self._binder.session.settings.postgres.names_not_null or stores_names(self._binder.catalog)):
+        if new.name:
             column.descriptor = changed_not_null(column.descriptor, name=new.name)
         if new.is_no_inherit:
             column.descriptor = changed_not_null(column.descriptor, is_no_inherit=True)

@@ -212,7 +212,7 @@ def _quantile(name: str, values: Sequence[Value], clauses: _Clauses) -> Value:
         raise refusal(f"{name} of {value.kind}")
     template = f"{native_name(name)}({{distinct}}{{0}}, {fraction:f}::numeric(18,15)){{over}}"
     if (name, value.type) == ("quantile_cont", "DOUBLE") and not clauses.over and not clauses.distinct:
-        # The row executor and older nodes have this one too.
+        # The row executor has this one too.
         template = f"percentile_cont({fraction}) WITHIN GROUP (ORDER BY {{0}}){{over}}"
     return clauses.fill(name, template, value.type, [exactly_typed(value)])
 

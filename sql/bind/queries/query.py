@@ -29,7 +29,6 @@ from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
 from dsdb.sql.bind.scalars.pattern_order import in_using_order
 from dsdb.sql.bind.scalars.records import without_stars
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -92,8 +91,6 @@ with deferrable_imports():
 
 UNBALANCED_HEIGHT_MAX = 8
 """A longer chain of set operations gets a balanced tree."""
-FORMAT_5_SET_OPERATIONS_MAX = 100
-"""Longest chain that nodes of format 5 can parse."""
 
 
 def bind_query(state: QueryState, node: exp.Expr, environment: Environment) -> BoundQuery:
@@ -149,7 +146,6 @@ def _with_outer_clauses(node: exp.Subquery) -> exp.Expr:
         return query
     query = copy_of(query)
     for lock in node.args.get("locks") or ():
-        note_since(6)
         query.append("locks", copy_of(lock))
     for name, clause in clauses.items():
         if query.args.get(name):
@@ -242,8 +238,6 @@ def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColum
 
 def _bind_set_operation(state: QueryState, node: exp.SetOperation, environment: Environment) -> BoundQuery:
     chain = set_operation_chain(node)
-    if len(chain) > FORMAT_5_SET_OPERATIONS_MAX:
-        note_since(6)
     for link in chain:
         _refuse_locks(link)
     bound = _bind_with_unknowns(state, chain[0].this, environment)

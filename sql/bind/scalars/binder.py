@@ -14,7 +14,7 @@ import msgspec
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
-from dsdb.sql.bind.stored.notes import annotation_of, note_since
+from dsdb.sql.bind.stored.notes import annotation_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.postgres_versions import POSTGRES_15, PostgresVersion
 from dsdb.sql.catalog.rights import Access
@@ -49,8 +49,6 @@ SMALL_NODES_MAX = 5
 """An expression with more parsed nodes, a sub-query or an aggregate may be too large to copy."""
 SEGMENT_OPERATORS = 32
 """A chain of more than twice as many operators is cut into segments of this length."""
-FORMAT_5_OPERATORS_MAX = 200
-"""Longest chain that nodes of format 5 can parse."""
 
 
 class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
@@ -249,8 +247,6 @@ class Binder:
 
     def _bind_chain(self, chain: Sequence[exp.Expr]) -> Scalar:
         """Bind a long chain of operators in a loop, and give it a shallow tree."""
-        if len(chain) > FORMAT_5_OPERATORS_MAX:
-            note_since(6)
         siblings, position = self._large, position_of(chain[0])
         bound = start = self.bind(chain[0])
         for at, link in enumerate(chain[1:], start=1):

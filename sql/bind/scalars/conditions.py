@@ -30,7 +30,6 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_values import check_comparable, is_never_compared, row_is_null
 from dsdb.sql.bind.scalars.system_columns import compared_version, with_block_bounds
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
@@ -440,7 +439,6 @@ def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scala
 def _bind_between(node: exp.Expr, binder: Binder) -> Scalar:
     position, ends = position_of(node), [node.args["low"], node.args["high"]]
     if all(row_of(each) is not None for each in (node.this, *ends)):
-        note_since(6)
         fields, *bounds = [_bind_fields(each, binder) for each in (node.this, *ends)]
         ways = [bounds, bounds[::-1]] if node.args.get("symmetric") else [bounds]
         tests = [[_compare_rows(each, fields, end, position) for each, end in zip((Comparator.GE, Comparator.LE), way)] for way in ways]

@@ -122,8 +122,6 @@ def fit_arguments(overload: Overload, arguments: Sequence[Scalar]) -> tuple[list
     common: SqlType | None = None
     if shared:
         nodes, common = unify([fitted[index] for index in shared], overload.name.upper())
-        if overload.name in ("min", "max") and common.is_row:
-            note_since(6)
         if overload.name in _SORTING:
             require_order(nodes[0])
         elif overload.name == "nullif":

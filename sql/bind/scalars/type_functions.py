@@ -8,7 +8,6 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function, without_longer_cast
 from dsdb.sql.bind.scalars.routines.polymorphism import is_polymorphic
 from dsdb.sql.bind.scalars.routines.resolution import accepts
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.ir.scalars import Scalar, constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.function_names import INPUT_FUNCTIONS, OUTPUT_FUNCTIONS
@@ -20,7 +19,6 @@ def _argument(node: exp.Expr, arguments: list[exp.Expr], wanted: SqlType, binder
     bound = list(map(binder.bind, arguments))
     if len(bound) != 1 or not accepts([wanted], [bound[0].type]):
         raise no_such_function(node.name, bound, position_of(node))
-    note_since(6)
     return bound[0] if is_polymorphic(wanted) or wanted == RECORD or bound[0].type.name is wanted.name else coerce(bound[0], wanted)
 
 

@@ -27,10 +27,8 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import class_names
-from dsdb.sql.catalog.predefined_roles import NEWER_ROLES
-from dsdb.sql.catalog.roles import NEWER_RIGHTS_SINCE, Grant, Membership, Right, RoleDescriptor
+from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.types.collation import BUILTIN_LOCALES, Collation
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 
@@ -92,22 +90,12 @@ def _fits(value: object) -> bool:
 
 
 def _since(value: msgspec.Struct) -> int:
-    """Return the first version that knows the object, privilege or setting that a struct names, or computes an index's entries."""
+    """Return the first version that knows the object or setting that a struct names, or computes an index's entries."""
     match value:
         case SqlType():
             return value.name.since
         case ExtensionDescriptor():
             return EXTENSIONS[value.name].since
-        case TableDescriptor() if value.partition_key is not None and any(index.exclusion for index in value.indexes):
-            return 6
-        case Grant() if value.rights & Right.MAINTAIN:
-            return NEWER_RIGHTS_SINCE
-        case Grant() | Membership() if value.role_id in [role.role_id for role in NEWER_ROLES]:
-            return NEWER_RIGHTS_SINCE
-        case Collation() if value.name in BUILTIN_LOCALES:
-            return 6
-        case IndexDescriptor() if "bit_hamming_ops" in value.operator_classes:
-            return 6
         case IndexDescriptor():
             return max(ACCESS_METHODS[value.method].since if value.method else 1, value.filled_in_format)
         case TableDescriptor():

@@ -191,7 +191,7 @@ class BlockIngest:
         for part in ordered.parts(bulk_limits.BLOCK_BYTES_MAX, bulk_limits.BLOCK_ROWS_MAX):
             columns: Sequence[pa.Array] = () if part.are_all(RowAction.DELETE) else part.columns
             if columns and self._rows.detachable:
-                columns = await writer.run_in_thread(partial(detached_columns, self._rows, part.keys, columns, writer.may_detach))
+                columns = await writer.run_in_thread(partial(detached_columns, self._rows, part.keys, columns))
             await self._block_slots.acquire()
             self._raise_failure()
             # The block must have begun before the next call of `begin`.

@@ -170,7 +170,7 @@ async def _write_singles(index: IndexEntries, execution: Execution, reads_first:
         if not is_checked and (reads_first or _must_read_keys(index.rows, execution)):
             await _check_absent(index.rows, part, execution)
             is_checked = True
-        values = [b""] * len(part.keys) if part.are_all(RowAction.DELETE) else values_of(index.rows, part, execution.txn.may_detach)
+        values = [b""] * len(part.keys) if part.are_all(RowAction.DELETE) else values_of(index.rows, part)
         is_deleted, is_inserted = (part.actions == RowAction.DELETE).tolist(), (part.actions == RowAction.INSERT).tolist()
         writes = zip(part.keys, [None if deletes else value for deletes, value in zip(is_deleted, values)])
         await write_keys(writes, () if is_checked else set(compress(part.keys, is_inserted)), execution)

@@ -53,10 +53,10 @@ def _check_sizes(rows: TableRows, columns: Sequence[pa.Array]) -> None:
         raise rows.too_large(largest)
 
 
-def values_of(rows: TableRows, ordered: "Ordered", may_detach: bool) -> list[bytes]:
-    """Return the stored values of complete rows.  may_detach: as of `Transaction`.  Raises SqlErrors about values."""
+def values_of(rows: TableRows, ordered: "Ordered") -> list[bytes]:
+    """Return the stored values of complete rows.  Raises SqlErrors about values."""
     try:
-        return encode_detached(rows.layout, detached_columns(rows, ordered.keys, ordered.columns, may_detach))
+        return encode_detached(rows.layout, detached_columns(rows, ordered.keys, ordered.columns))
     except ValueRangeError as error:
         raise out_of_range(f'a value of table "{rows.table.name}"', error) from error
 

@@ -203,7 +203,7 @@ class Writing(msgspec.Struct, eq=False):
                     await execution.get_unique(locked[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
             # All keys are read before any is written, because a read would also find these writes.
             unread = await self._check_claims(known) if self.claimed else ()
-            if self.size_bytes > references.ROW_BYTES_MIN and execution.txn.may_detach:
+            if self.size_bytes > references.ROW_BYTES_MIN:
                 await detach_writes(self.writer.rows, self.writes)
             await write_keys(iter(self.writes.items()), unread, execution)
             self.writes.clear()

@@ -30,11 +30,10 @@ class SetDefault(msgspec.Struct, frozen=True):
 
 
 class SetRequired(msgspec.Struct, frozen=True):
-    """[CONSTRAINT name] NOT NULL, or NULL.  is_added: by ALTER DOMAIN … ADD."""
+    """[CONSTRAINT name] NOT NULL, or NULL."""
 
     is_required: bool
     name: str | None = None
-    is_added: bool = False
 
 
 class AddCheck(msgspec.Struct, frozen=True):
@@ -108,7 +107,7 @@ def _take_action(parser: Parser) -> DomainAction:
         new_name = take_constraint_name(parser)
         if parser.take("NOT", "NULL"):
             take_marks(parser, "NOT NULL")
-            return SetRequired(True, new_name, is_added=True)
+            return SetRequired(True, new_name)
         return AddCheck(new_name, _take_check(parser), NOT_VALID not in take_marks(parser, "CHECK", NOT_VALID))
     if parser.take("DROP", "CONSTRAINT"):
         if_exists, name = parser.take("IF", "EXISTS"), parser.word(NO_NAME)

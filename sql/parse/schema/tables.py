@@ -49,8 +49,6 @@ class NotNull(msgspec.Struct, frozen=True):
     name: str
     is_no_inherit: bool
     is_valid: bool = True
-    is_constraint: bool = False
-    """Whether it stands outside the definition of its column."""
 
 
 class Default(msgspec.Struct, frozen=True):
@@ -236,7 +234,7 @@ def take_not_null(parser: Parser, name: str | None) -> NotNull | None:
         return None
     column = ColumnName(position=parser.position(), name=parser.word(NO_NAME))
     marks = take_marks(parser, "NOT NULL", NO_INHERIT, NOT_VALID)
-    return NotNull(column, name or "", NO_INHERIT in marks, NOT_VALID not in marks, is_constraint=True)
+    return NotNull(column, name or "", NO_INHERIT in marks, NOT_VALID not in marks)
 
 
 def take_column_definition(parser: Parser) -> ColumnDefinition:

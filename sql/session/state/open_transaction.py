@@ -42,9 +42,6 @@ with deferrable_imports():
 
 STATEMENTS_KEPT_MAX = 32
 
-HOLDS_BY_DATABASE = 6
-"""Before this format of the cluster, a node may merge ranges without regard to the transactions that hold their versions."""
-
 
 class TransactionJob(Protocol):
     """A job whose work is one statement in a transaction of its own (implemented by `online.statement_job`)."""
@@ -207,7 +204,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
     def only_database_id(self, name: str) -> int | None:
         """Return the id of its session's database, if it needs no old versions of other databases (`dsdb.jobs.version_holds`)."""
         # A session of any database may import a snapshot.
-        if self.catalog is None or self.catalog.format < HOLDS_BY_DATABASE or self.snapshots:
+        if self.catalog is None or self.snapshots:
             return None
         database = self.catalog.database(name)
         return None if database is None else database.database_id

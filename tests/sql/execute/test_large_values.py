@@ -14,9 +14,8 @@ from bench.calls.lockstep import Lockstep
 from bench.calls.tracing import Tracer
 from dsdb.driver.connection import Connection
 from dsdb.sql.ddl.tables import table_change
-from dsdb.storage import formats, large_values
+from dsdb.storage import large_values
 from dsdb.storage.encoding import reference_batches, references
-from dsdb.txn import writes
 from tests.differential.small_sizes import small_bulk_limits
 
 COLUMNS = "id int PRIMARY KEY, views int NOT NULL DEFAULT 0, code int, body text, data bytea, doc jsonb"
@@ -186,10 +185,10 @@ def outcomes(connection: Connection, script: Sequence[str], counts: Counter[str]
 
 
 def check(connection: Connection, script: Sequence[str]) -> None:
-    """Compare the row form and the column form with a run in a cluster whose version allows only whole rows."""
+    """Compare the row form and the column form with a run in which no row is large enough to be divided."""
     # A slow run would last until the automatic statistics, which read large values beside the statements.
     connection.execute("SET CLUSTER SETTING statistics_percent = 0")
-    with mock.patch.object(writes, "REFERENCES_SINCE", formats.CLUSTER + 1), counting() as counts:
+    with mock.patch.object(references, "ROW_BYTES_MIN", sys.maxsize), counting() as counts:
         expected = outcomes(connection, script, counts)
         assert not counts["sent"]
     for executor, limits in (("engine", small_bulk_limits(1)), ("rows", contextlib.nullcontext())):

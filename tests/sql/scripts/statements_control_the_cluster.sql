@@ -24,7 +24,7 @@ row_pages | ahead | ahead | Which blocks get a copy by row: none, those whose re
 snapshot_bytes_per_s | 32MiB | 32MiB | Most bytes a second of replicas that a store sends, and receives. Unless it is set, repairs get 8 times that.
 statement_timeout | 0s | 0s | Default of the session setting of this name, for sessions that begin later; 0: no limit.
 statistics_percent | 20 | 20 | When about so many percent of a table's rows have changed, its statistics are made anew; 0: only by ANALYZE.
-version | 6 | 6 | The version that all nodes must know. It can only rise, as it does with the first statement that needs it.
+version | 7 | 7 | The version that all nodes must know. It can only rise, as it does with the first statement that needs it.
 version_age | 600s | 600s | How long old versions of rows are kept at least, and AS OF SYSTEM TIME reads back.
 version_hold | 90000s | 90000s | How long changefeeds, replication slots and schedules of backups keep old versions that they need; 0: not at all.
 SHOW
@@ -105,7 +105,7 @@ hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead
 SHOW CLUSTER SETTING version;
 ---
 version
-6
+7
 SHOW
 
 SET CLUSTER SETTING version = 1;

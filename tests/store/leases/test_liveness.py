@@ -51,13 +51,6 @@ def test_the_supported_never_counts_on_a_promise_that_has_lapsed(seed: int) -> N
     assert counted > 10
 
 
-def test_a_promise_covers_the_pause_that_a_released_node_announces() -> None:
-    supporter = make(100.0)
-    supporter.take_request(A, replace(make(0.0).request(0.0), will_pause=True), 100.0, 11)
-    assert supporter.lapsed(102.7) == []
-    assert supporter.lapsed(102.9) == [A]
-
-
 def test_a_promise_after_a_lapse_is_a_new_period() -> None:
     supported, supporter = make(0.0), make(100.0)
     grant, is_new = supporter.take_request(A, supported.request(0.0), 100.0, 11)

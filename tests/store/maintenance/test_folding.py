@@ -330,16 +330,15 @@ def copied_blocks(cluster: Cluster) -> list[int]:
 
 @small_pages()
 @mock.patch("dsdb.storage.columnar.caches.column_cache.WIDE_COLUMNS", 2)
-def test_row_pages_wait_for_the_version_and_follow_the_policy() -> None:
+def test_row_pages_follow_the_policy() -> None:
     async def body(cluster: Cluster) -> None:
         for store in cluster.network.stores.values():
-            store.cluster_format.known = 5
+            store.folding.use_row_pages(RowPagePolicy.OFF)
         leader = await filled(cluster)
         await trio.sleep(RESTED_S)
         assert await cluster.get(key(3)) == row(3)
         await trio.sleep(1.0)
         assert copied_blocks(cluster) == [0, 0, 0]
-        leader.cluster_format.known = 6
         leader.folding.use_row_pages(RowPagePolicy.ON_DEMAND)
         await trio.sleep(RESTED_S)
         assert sorted(copied_blocks(cluster)) == [0, 0, 1]

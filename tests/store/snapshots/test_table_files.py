@@ -107,18 +107,6 @@ def test_a_power_loss_after_any_step_leaves_the_old_or_the_new_rows(step: str, s
     simulate(3, body, seed=seed, config=FILES)
 
 
-@pytest.mark.parametrize("old", [1, 2])
-def test_no_files_are_staged_until_both_stores_have_format_6(old: int) -> None:
-    async def body(cluster: Cluster) -> None:
-        await write(cluster, b"a")
-        cluster.store(old).cluster_format.known = 5
-        cluster.engines[StoreId(2)].stage_file = None
-        await cluster.replicate(TABLES, [2])
-        await become_alike(cluster, (1, 2))
-
-    simulate(2, body, config=FILES)
-
-
 def test_a_change_outlasts_its_time_limit_while_its_raft_snapshot_advances() -> None:
     async def body(cluster: Cluster) -> None:
         await write(cluster, b"a")

@@ -6,7 +6,6 @@ make_interval(days => 2)   ─▶   make_interval(0, 0, 0, 2, 0, 0, 0)       for
 from typing import ClassVar, NamedTuple
 
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.functions import BY_NAME
@@ -130,7 +129,6 @@ def by_position(call: ParsedCall) -> list[exp.Expr] | None:
     named, arguments = dict(zip(call.names, arguments[call.unnamed :])), arguments[: call.unnamed]
     known = ARGUMENT_NAMES.get(function, {})
     if named and function in _AFTER_PATTERN:
-        note_since(6)
         lacks_start = function == "regexp_replace" and len(call.arguments) == 4 and "flags" in named
         known = dict.fromkeys(["string", "pattern", *("replacement flags" if lacks_start else _AFTER_PATTERN[function]).split()])
     for name, default in list(known.items())[call.unnamed :]:

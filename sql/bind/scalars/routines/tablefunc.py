@@ -10,7 +10,6 @@ from dsdb.sql.bind.scalars.coerce import coerce_exactly
 from dsdb.sql.bind.scalars.overloads import no_such_function
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
 from dsdb.sql.bind.scalars.routines.resolution import accepts
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.code.routines import INTERNAL_LANGUAGE, RoutineArgument, RoutineCall, RoutineDescriptor
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.sql_type import INT, RECORD, TEXT, SqlType, row_of
@@ -50,8 +49,6 @@ def resolve_table_routine(name: str, arguments: list[Scalar], context: BindConte
     for routine in TABLE_ROUTINES[name]:
         types = tuple([each.type for each in routine.arguments])
         if len(types) == len(arguments) and accepts(types, [each.type for each in arguments]):
-            if name == "ts_stat":
-                note_since(6)
             context.called.append(routine)
             return ResolvedCall(RoutineCall(routine, types, routine.result), list(map(coerce_exactly, arguments, types)))
     raise no_such_function(name, arguments, position)

@@ -248,7 +248,7 @@ async def write_chunk(txn: Transaction, rows: TableRows, ordered: Ordered, runne
     keys = ordered.keys
     if len(keys) >= bulk_limits.PART_BLOCK_ROWS_MIN and (writer := txn.block_writer(rows.layout)) is not None:
         await writer.begin(keys[0], keys[-1])
-        columns = await writer.run_in_thread(partial(detached_columns, rows, keys, ordered.columns, txn.may_detach))
+        columns = await writer.run_in_thread(partial(detached_columns, rows, keys, ordered.columns))
         ordered = ordered.take(await writer.change(keys, columns, ordered.actions))
         if ordered.keys and not runner.is_txn_block:
             raise TransactionRetryError("another transaction has locked a row of the table", ordered.keys[0])
@@ -259,7 +259,7 @@ async def write_singly(txn: Transaction, rows: TableRows, ordered: Ordered) -> N
     """Write rows through the transaction's buffer, whether or not their keys exist."""
     for places in slices(range(len(ordered.keys)), 1) if ordered.keys else ():
         chunk = ordered.part(places.start, places.stop)
-        for key, value, action in zip(chunk.keys, values_of(rows, chunk, txn.may_detach), chunk.actions.tolist()):
+        for key, value, action in zip(chunk.keys, values_of(rows, chunk), chunk.actions.tolist()):
             if action == RowAction.DELETE:
                 txn.delete(key)
             else:
