@@ -4,7 +4,7 @@ import enum
 import json
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from decimal import Decimal
 from pathlib import Path
@@ -17,6 +17,10 @@ import dsdb
 TABLES = Path(__file__).with_name("tables.sql").read_text()
 QUERIES = Path(__file__).with_name("queries.sql").read_text().splitlines()
 _ORDERED = re.compile(r"ORDER BY [^()]*$")
+
+
+def _execute(connection: Any, statement: str) -> Any:
+    return connection.execute(statement)
 
 
 class Verdict(enum.Enum):
@@ -32,14 +36,14 @@ class Pair(NamedTuple):
     ours: Any
     theirs: Any
 
-    def compare(self, text: str) -> tuple[Verdict, str]:
+    def compare(self, text: str, execute: Callable[[Any, str], Any] = _execute) -> tuple[Verdict, str]:
         """Return the verdict on the last statement of a text, and the reason."""
         try:
-            expected = _answer(self.theirs, text)
+            expected = answer_of(self.theirs, text, execute)
         except (duckdb.Error, OverflowError) as error:
             return Verdict.INVALID, str(error)
         try:
-            found = _answer(self.ours, text)
+            found = answer_of(self.ours, text, execute)
         except dsdb.Error as error:
             return Verdict.OTHER if error.sqlstate == "XX000" else Verdict.REFUSED, f"{error.sqlstate} {error}"
         if _is_same(found, expected):
@@ -57,9 +61,10 @@ def pair(tables: str = TABLES) -> Iterator[Pair]:
         yield Pair(ours, theirs)
 
 
-def _answer(connection: Any, text: str) -> list[Any]:
+def answer_of(connection: Any, text: str, execute: Callable[[Any, str], Any] = _execute) -> list[Any]:
+    """Return the names of the columns and the rows of the last statement of a text."""
     for statement in text.split("; "):
-        cursor = connection.execute(statement)
+        cursor = execute(connection, statement)
     names, is_json = [column[0] for column in cursor.description], [str(column[1]) == "JSON" for column in cursor.description]
     rows = [
         [json.loads(value) if flag and isinstance(value, str) else value for value, flag in zip(row, is_json)] for row in cursor.fetchall()

@@ -35,7 +35,7 @@ with deferrable_imports():
     from dsdb.files.text_rows import inferred_source
 
 if TYPE_CHECKING:
-    from dsdb.sql.parse.table_reads import TableRead
+    from dsdb.sql.parse.table_reads import TableRead, TableReads
 
 # These patterns search masked texts.
 _OPTION = deferrable_pattern(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")
@@ -47,10 +47,11 @@ _EXTENSIONS = "|".join([suffix[1:] for suffix in (*SUFFIXES, ".zip")])
 MAY_NAME_FILE = re.compile(rf"[._](?i:(?<=read_)|(?<=\.)(?:{_EXTENSIONS})\b)")
 """A fast test of each statement's text."""
 _FILE_NAME = deferrable_pattern(rf"\.(?:{_EXTENSIONS})(?:\.\w+)?(?:\?.*)?$", re.IGNORECASE)
-_SOURCES_BEGIN = deferrable_pattern(r"\b(?:from|using|table|describe|summarize|pivot|unpivot)\b", re.IGNORECASE)
+_SOURCES_BEGIN = deferrable_pattern(r"\b(?i:from|using|table|desc|describe|summarize|unpivot|pivot(?:_wider|_longer)?)\b")
 _STRING_SOURCE = deferrable_pattern(rf"(?:{_SOURCES_BEGIN.pattern}|\bjoin|,)[\s(]*({MASKED_STRING})", re.IGNORECASE)
-_AFTER_FROM = re.compile(rf"(?:\b(?:from|join|using|describe|summarize|pivot|unpivot)|,)\s*({MASKED_NAME})", re.IGNORECASE)
+_AFTER_FROM = re.compile(rf"(?:{_SOURCES_BEGIN.pattern}|\bjoin|,)(?=[\s(]*({MASKED_NAME}))", re.IGNORECASE)
 _NAME = re.compile(MASKED_NAME)
+_NUMBERED = deferrable_pattern(r"(.+?)(?:_\d+)+")
 _BLANKS = re.compile(r"\s+")
 _STAR = deferrable_pattern(r"(?:\b(?:select|distinct|all|natural)\b|[,.)])\s*\*|\bnatural\b", re.IGNORECASE)
 
@@ -83,19 +84,19 @@ def with_files(sql: str, parameters: Sequence[Any] = (), progress: Callable[[str
     tables = _tables_in(text, parameters)
     wanted = {call: (value_of(written(sql, match, "name")), _options_in(sql, match)) for call, match in calls.items()}
     # Only the parser can tell a table from the string in IS DISTINCT FROM 'a.csv'.  Without a file, the string may name a stored table.
-    wanted |= {each.name: (each.name, {}) for each in tables if each.is_unqualified_source and each.name in paths}
+    wanted |= {name: (name, {}) for name, read in tables.items() if read.is_unqualified_source and name in paths}
     given = []
     for name, (path, options) in wanted.items():
-        uses = [table for table in tables if table.name == name]
+        read = tables[name]
         try:
-            source = _file_source(path, options, _columns_for(sql, uses), uses, parameters, progress)
-            if (checked := _checked(uses, source)) != uses:
-                uses, source = checked, _file_source(path, options, None, checked, parameters, progress)
+            source = _file_source(path, options, _columns_for(sql, read), read, parameters, progress)
+            if (checked := _checked(read, source)) != read:
+                read, source = checked, _file_source(path, options, None, checked, parameters, progress)
         except OperationalError as error:
             if name in calls or error.sqlstate != "58P01":
                 raise
         else:
-            given.append(Given(source, name=name, progress=partial(progress, f"Reading {public_name(path)}"), rows_max=_rows_for(uses)))
+            given.append(Given(source, name=name, progress=partial(progress, f"Reading {public_name(path)}"), rows_max=read.rows_max))
     return text, given
 
 
@@ -116,17 +117,17 @@ def _file_source(
     path: str,
     given: dict[str, str],
     columns: Sequence[str] | None,
-    uses: "Sequence[TableRead]",
+    read: "TableRead",
     parameters: Sequence[Any],
     progress: Callable[[str, int], None],
 ) -> Source:
     files, what = files_in(path), public_name(path)
     options = reading_options(files[0], given)
     if options.format in TEXT_FORMATS:
-        rows = _rows_for(uses)
-        sample = max(rows, SAMPLE_ROWS) if rows is not None and uses[0].is_in_query and _are_large(files) else None
+        rows = read.rows_max
+        sample = max(rows, SAMPLE_ROWS) if rows is not None and read.is_in_query and _are_large(files) else None
         return inferred_source(files, options, columns, rows_min=sample, progress=partial(progress, f"Finding the types of {what}"))
-    conditions = conditions_on(uses[0].name, uses, parameters) if uses else ()
+    conditions = conditions_on(read, parameters)
     # A condition may leave nothing to send for a long time.
     source: TableSource = TableSource(
         reader_of(files, options, columns=columns, conditions=conditions, on_batch=lambda: progress(f"Reading {what}", source.rows_sent)),
@@ -145,7 +146,7 @@ def _are_large(files: "Sequence[Location]") -> bool:
 
 def push_down(sql: str, parameters: Sequence[Any], given: Sequence[Given]) -> None:
     """Reduce the large tables among a statement's parameters to the columns and rows that it needs."""
-    tables: list[TableRead] | None = None
+    tables: TableReads | None = None
     for each in given:
         source = each.source
         if not isinstance(source, TableSource) or (source.table is not None and source.table.get_total_buffer_size() < SMALL_BYTES):
@@ -155,25 +156,22 @@ def push_down(sql: str, parameters: Sequence[Any], given: Sequence[Given]) -> No
         if names is not None and {name.lower() for name, _ in source.columns} <= set(names) and {"limit", "fetch"}.isdisjoint(names):
             continue
         tables = _tables_in(sql, parameters) if tables is None else tables
-        uses = _checked([table for table in tables if table.name == f"${each.number}"], source)
-        source.only(_columns_for(sql, uses))
-        each.rows_max = _rows_for(uses)
+        read = _checked(tables[f"${each.number}"], source)
+        source.only(_columns_for(sql, read))
+        each.rows_max = read.rows_max
 
 
-def _checked(uses: "Sequence[TableRead]", source: Source) -> "list[TableRead]":
-    """Return the reads of a table, corrected for names that are not among its columns."""
-    return [use.given_columns([name for name, _ in source.columns]) for use in uses]
+def _checked(read: "TableRead", source: Source) -> "TableRead":
+    """Return the read of a table, corrected for names that are not among its columns."""
+    return read.given_columns([name for name, _ in source.columns])
 
 
-def _columns_for(sql: str, uses: "Sequence[TableRead]") -> list[str] | None:
+def _columns_for(sql: str, read: "TableRead") -> list[str] | None:
     """Return names among which are all needed columns of a table; None if it may need others."""
-    return names_in(sql) if uses and not any(use.uses_unnamed_columns for use in uses) else None
-
-
-def _rows_for(uses: "Sequence[TableRead]") -> int | None:
-    """Return how many of a table's first rows are needed; None for all."""
-    counts = [use.rows_max for use in uses if use.rows_max is not None]
-    return max(counts, default=None) if len(counts) == len(uses) else None
+    if read.uses_unnamed_columns or (names := names_in(sql)) is None:
+        return None
+    # Of the columns `Q` and `q`, DuckDB's dialect calls the second `q_1`.
+    return names + [found[1] for found in map(_NUMBERED.fullmatch, names) if found]
 
 
 def names_in(sql: str) -> list[str] | None:
@@ -194,7 +192,7 @@ def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[
     if not any(_is_given(variables, name) for name in names):
         return []
     tables = _tables_in(sql)
-    sources = sorted({table.name for table in tables if table.is_unqualified_source})
+    sources = sorted(name for name, read in tables.items() if read.is_unqualified_source)
     wanted = {name: value for name in sources if (value := _value_of(variables, name)) is not None}
     if not wanted:
         return []
@@ -203,9 +201,9 @@ def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[
     for name, value in wanted.items():
         if name not in hidden:
             source = TableSource(value, what=f"the variable {name}")
-            uses = _checked([table for table in tables if table.name == name], source)
-            source.only(_columns_for(sql, uses))
-            found.append(Given(source, name=name, rows_max=_rows_for(uses)))
+            read = _checked(tables[name], source)
+            source.only(_columns_for(sql, read))
+            found.append(Given(source, name=name, rows_max=read.rows_max))
     return found
 
 
@@ -235,7 +233,7 @@ def _counts_as_table(value: object) -> bool:
     return is_table(value) and not type(value).__module__.startswith("dsdb.")
 
 
-def _tables_in(sql: str, parameters: Sequence[Any] = ()) -> "list[TableRead]":
+def _tables_in(sql: str, parameters: Sequence[Any] = ()) -> "TableReads":
     from dsdb.sql.parse.table_reads import tables_in  # it loads the parser
 
     return tables_in(sql, parameters)

@@ -34,10 +34,10 @@ _DIGITS_MAX = 18
 """Most digits of a compared number.  Conditions with more are left to the node."""
 
 
-def conditions_on(name: str, tables: "Sequence[TableRead]", parameters: Sequence[Any] = ()) -> "tuple[Condition, ...]":
-    """Return the conditions on a table, with the values of their parameters.  Returns none unless the query reads it exactly once."""
-    uses, found = [table for table in tables if table.name == name], []
-    for condition in uses[0].conditions if len(uses) == 1 else ():
+def conditions_on(read: "TableRead", parameters: Sequence[Any] = ()) -> "tuple[Condition, ...]":
+    """Return the conditions on a table, with the values of their parameters."""
+    found = []
+    for condition in read.conditions:
         constants = [_with_value(constant, parameters) for constant in condition.constants]
         if len(known := tuple(filter(None, constants))) == len(constants):
             found.append(msgspec.structs.replace(condition, constants=known))
@@ -61,6 +61,9 @@ def filter_of(conditions: "Sequence[Condition]", schema: "pa.Schema") -> "pc.Exp
     """Return an Arrow filter for the conditions that Arrow can check on a file's columns; None if there are none."""
     import pyarrow as pa
 
+    if len(set(map(str.lower, schema.names))) < len(schema):
+        # DuckDB's dialect renames a column that differs from an earlier one only in case.
+        return None
     whole = None
     for condition in conditions:
         if len(schema.get_all_field_indices(condition.column)) != 1:

@@ -14,14 +14,15 @@ import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cache
-from typing import Any, ClassVar
-
-import duckdb
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.trees import Fact
 from dsdb.sql.text.scanner import substituted
 from dsdb.sqlglot_copy import DuckDB, DuckDBParser, ParseError, SqlglotError, Token, TokenType, exp
+
+if TYPE_CHECKING:
+    import duckdb  # a client needs only the trees, and does not load it
 
 RETREATS_PER_TOKEN_MAX = 200
 """The parser backtracks, which may take exponential time."""
@@ -112,6 +113,8 @@ _LEVELS = (
 _PRECEDENCE = {name: level for level, names in enumerate(_LEVELS) for name in names.split()}
 _POSTFIXES = (TokenType.DCOLON, TokenType.DOT, TokenType.L_BRACKET, TokenType.ARROW, TokenType.DARROW)
 _SPECIAL_CALLS = ("CAST", "TRY_CAST", "EXTRACT", "SUBSTRING", "TRIM", "POSITION")
+_FILE_ALIAS = re.compile(r"(?P<function>\w+) ?\(|(?:.*[/\\])?(?P<stem>[^./\\]+)\.[^/\\]*$")
+"""In the name of a client's file: the function that reads it, or its name without folders and extensions."""
 
 
 def refusal(what: str) -> FeatureNotSupportedError:
@@ -186,6 +189,11 @@ class _Parser(DuckDBParser):
 
 def parse_duckdb(text: str) -> exp.Expr:
     """Parse one query or change of rows.  Raises SqlSyntaxError, FeatureNotSupportedError, StatementTooComplexError, RecursionError."""
+    return parse_with(text, _check_syntax)
+
+
+def parse_with(text: str, check_syntax: Callable[[str], None]) -> exp.Expr:
+    """Do the same with another first check.  A client needs none, because the node makes it."""
     dialect = _VerbatimDuckDB()
     try:
         tokens, parser = _with_wrapped_literals(dialect.tokenize(text)), _Parser(dialect=dialect)
@@ -194,14 +202,14 @@ def parse_duckdb(text: str) -> exp.Expr:
         parser.retreats_left = RETREATS_PER_TOKEN_MAX * len(tokens)
         [tree] = parser.parse(tokens, text)
     except (SqlglotError, AttributeError, IndexError, TypeError, ValueError) as error:
-        _check_syntax(text)
+        check_syntax(text)
         near = error.errors[0]["highlight"] if isinstance(error, ParseError) and error.errors else text[:20]
         raise refusal(f'the syntax at or near "{near}"') from None
     if tree is None:
         raise SqlSyntaxError("syntax error at end of input")
     # Only dsdb takes a table as a parameter.
     tables = {f"${table.this.name}" for table in tree.find_all(exp.Table) if isinstance(table.this, exp.Placeholder)}
-    _check_syntax(substituted(re.compile(r"\$\d+"), text, lambda found: "given" if found[0] in tables else None))
+    check_syntax(substituted(re.compile(r"\$\d+"), text, lambda found: "given" if found[0] in tables else None))
     for select in list(tree.find_all(exp.Select)):
         # If FROM comes first, its first table has the joins.
         if (source := select.args.get("from_")) and (joins := source.this.args.pop("joins", None)):
@@ -210,7 +218,23 @@ def parse_duckdb(text: str) -> exp.Expr:
     for node in nodes:
         _check_node(node)
     _check_tokens(text, tokens, nodes)
+    _name_files(nodes)
     return tree
+
+
+def _name_files(nodes: Sequence[exp.Expr]) -> None:
+    """Make a table of the string after SUMMARIZE, and give a file the alias that it has in DuckDB if the statement uses that."""
+    items = [node for node in nodes if isinstance(node, exp.Table | exp.Subquery | exp.Lateral | exp.Unnest)]
+    taken = {(id(item.parent_select), item.alias_or_name.lower()) for item in items}
+    used = {node.name.lower() for node in nodes if isinstance(node, exp.Identifier) and not isinstance(node.parent, exp.Table)}
+    for item in items:
+        if isinstance(item, exp.Table) and not item.alias and item.name.lower() not in used and (found := _FILE_ALIAS.match(item.name)):
+            alias = (found["function"] or found["stem"]).lower()
+            if alias in used and (id(item.parent_select), alias) not in taken:
+                item.set("alias", exp.TableAlias(this=exp.to_identifier(alias, quoted=True)))
+    for node in nodes:
+        if isinstance(node, exp.Summarize) and node.this.is_string:
+            node.set("this", exp.table_(node.this.name, quoted=True))
 
 
 def _with_wrapped_literals(tokens: Sequence[Token]) -> list[Token]:
@@ -228,12 +252,16 @@ def _with_wrapped_literals(tokens: Sequence[Token]) -> list[Token]:
 
 
 @cache
-def empty_database() -> duckdb.DuckDBPyConnection:
+def empty_database() -> "duckdb.DuckDBPyConnection":
     """Return a database without tables or access to files.  It never runs a client's text."""
+    import duckdb
+
     return duckdb.connect(config={"threads": 1, "enable_external_access": False, "autoload_known_extensions": False})
 
 
 def _check_syntax(text: str) -> None:
+    import duckdb
+
     try:
         with empty_database().cursor() as cursor:
             cursor.extract_statements(text)
@@ -281,6 +309,8 @@ def _check_tokens(text: str, tokens: Sequence[Token], nodes: Sequence[exp.Expr])
 
 def output_name(node: exp.Expr) -> str:
     """Return the name that DuckDB gives to an output without an alias.  Raises FeatureNotSupportedError."""
+    import duckdb
+
     text, windows = _WRITTEN.get(node) or "", node.parent.args.get("windows") if node.parent else None
     try:
         if not windows:

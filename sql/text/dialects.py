@@ -25,6 +25,7 @@ REPLACED_TABLE = re.compile(
     rf"create\s+or\s+replace\s+(?P<temporary>temp(?:orary)?\s+)?table\s+(?P<schema>(?:(?:{MASKED_NAME})\s*\.\s*)*)(?P<name>{MASKED_NAME})",
     re.IGNORECASE,
 )
+AS_OF = deferrable_pattern(r"(?i)\bas\s+of\s+system\s+time\s+(?:'#*'|[\d.]+|\w+\(\))")
 TABLE_NAME = rf"(?>{MASKED_NAME}(?:\s*\.\s*{MASKED_NAME})*)"
 COMMANDS = {
     name: deferrable_pattern(f"(?is){pattern}")

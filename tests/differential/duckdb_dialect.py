@@ -1,6 +1,7 @@
 """`python -m tests.differential.duckdb_dialect`: generated queries must give DuckDB's answer under `dialect = 'duckdb'`, or an error.
 
 A grammar makes them, with every signature of the dialect.  Parentheses are often left out, and some queries get a stray word.
+Some also run on files and frames (`client_sources`).
 """
 
 import itertools
@@ -14,6 +15,7 @@ import click
 
 from bench.dialect.comparison import Verdict, pair
 from dsdb.sql.bind.duckdb_dialect.signatures import AGGREGATES, SCALARS
+from tests.differential.client_sources import READS, Sources, sources
 
 TABLES = r"""
 CREATE TABLE t (id int PRIMARY KEY, g int, i int, b bigint, n decimal(9, 2), x double precision,
@@ -170,17 +172,34 @@ def query_of(seed: int) -> str:
     return text
 
 
+def read_of(seed: int) -> str:
+    """Generate a query by the rules READS."""
+    random, text = Random(seed), "<read>"
+    while found := re.search(r"<([a-z]+)>", text):
+        text = text.replace(found[0], random.choice(READS[found[1]].split(";")).strip(), 1)
+    return text.strip()
+
+
+def fault_on_sources(places: Sources, seed: int) -> str | None:
+    """Run a generated query on files or frames, and describe what is wrong."""
+    is_plain = seed % 4 != 0
+    return places.fault_of(read_of(seed) if is_plain else query_of(seed // 4), Random(f"source {seed}"), is_plain=is_plain)
+
+
 @click.command()
 @click.option("--minutes", default=1.0)
 @click.option("--seed", default=0, help="That of the first query.")
 def main(minutes: float, seed: int) -> None:
     end, counts = time.monotonic() + 60 * minutes, Counter[str]()
-    with pair(TABLES) as both:
+    with pair(TABLES) as both, sources(both) as places:
         for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(seed)):
             verdict, reason = both.compare(query_of(number))
             counts[verdict.value] += 1
             if verdict is Verdict.OTHER:
                 print(f"seed {number}: {query_of(number)}\n    {reason}")
+            if (fault := fault_on_sources(places, number)) is not None:
+                counts[Verdict.OTHER.value] += 1
+                print(f"seed {number}: {fault}")
     print(dict(counts))
     sys.exit(Verdict.OTHER.value in counts)
 

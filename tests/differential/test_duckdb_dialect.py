@@ -11,7 +11,8 @@ import dsdb
 from bench.dialect import comparison
 from bench.dialect.comparison import Pair, Verdict
 from dsdb.testing.node import Node
-from tests.differential.duckdb_dialect import TABLES, query_of
+from tests.differential.client_sources import sources
+from tests.differential.duckdb_dialect import TABLES, fault_on_sources, query_of
 
 MISREAD = (
     "SELECT 0x1F",
@@ -58,6 +59,12 @@ def test_queries_give_the_answer_of_duckdb(both):
         found = [(*both.compare(text), text) for text in texts]
         assert [each for each in found if each[0] is Verdict.OTHER] == []
         assert sum(each[0] is Verdict.SAME for each in found) >= least
+
+
+@pytest.mark.long
+def test_queries_of_files_and_frames_give_the_answer_of_duckdb(both):
+    with sources(both) as places:
+        assert [fault for seed in range(100) if (fault := fault_on_sources(places, seed))] == []
 
 
 def test_texts_that_would_be_misread_are_refused(both):

@@ -65,6 +65,13 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         ("SELECT max(COLUMNS('.')) FROM @", "ns", None),
         ("SUMMARIZE @", "ns", None),
         ("PIVOT @ ON n", "ns", None),
+        ("SELECT #2 FROM @ WHERE n > 1", "ns", None),
+        ("SELECT p0 FROM @", "ns", None),
+        ("SELECT f.to_json() FROM @ f", "ns", None),
+        ("SELECT p0.s FROM @ LIMIT 3", "s", 3),
+        ("SELECT column_name FROM (DESCRIBE @)", "ns", None),
+        ("CREATE OR REPLACE TABLE u AS FROM @ SELECT s LIMIT ?", "s", 7),
+        ("SET VARIABLE v = (SELECT max(s) FROM @)", "s", None),
     ],
 )
 def test_columns_and_limits_are_pushed_down(text: str, columns: str, rows: int | None) -> None:

@@ -77,8 +77,7 @@ def _body(node: exp.Expr, scope: Scope) -> Query:
         case exp.Pivot():
             return reshaped(node, source_of(node.this, scope), scope)
         case exp.Summarize():
-            file = exp.table_(node.this.name, quoted=True) if node.this.is_string else None
-            return summarized(source_of(file or node.this, scope), scope)
+            return summarized(source_of(node.this, scope), scope)
         case exp.Describe() if isinstance(node.this, exp.Query):
             source = scope.source(query := scope.query(node.this))
             return described(node, source._replace(columns=list(map(Column, query.names, [each.value for each in source.columns]))), scope)

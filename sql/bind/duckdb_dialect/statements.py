@@ -15,14 +15,13 @@ from dsdb.sql.bind.duckdb_dialect.sources import relation, source_of, table_name
 from dsdb.sql.bind.duckdb_dialect.values import cast
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.duckdb_parser import parse_duckdb, refusal
-from dsdb.sql.text.dialects import COMMANDS, REPLACED_TABLE, constant_insert_head, head_of, with_numbered_parameters
+from dsdb.sql.text.dialects import AS_OF, COMMANDS, REPLACED_TABLE, constant_insert_head, head_of, with_numbered_parameters
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked, substituted, unquoted, written
 from dsdb.sqlglot_copy import exp
 
 TEXT_CHARS_MAX = 256 << 10
 
-_AS_OF = re.compile(r"\bas\s+of\s+system\s+time\s+(?:'#*'|[\d.]+|\w+\(\))", re.IGNORECASE)
 _EXPLAINED = re.compile(r"\s*explain\s*\(\s*translation\s*\)", re.IGNORECASE)
 _TABLES = """SELECT relname::text AS name FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'v', 'm') AND pg_table_is_visible(oid)
     AND relnamespace <> 'pg_catalog'::regnamespace ORDER BY 1"""
@@ -69,11 +68,11 @@ class Translator:
             nulls = re.sub(r"(^|,)(?!\s*\d)", r"\1 NULL::", written(text, head, "types"))
             declared = translation.ask(f"SELECT {nulls}") if head["types"] else ()
             translation.parameters = [type_ for _, type_ in declared] + ["UNKNOWN"] * parameters
-        times = {f" {written(body, found)}" for found in _AS_OF.finditer(masked(body))}
+        times = {f" {written(body, found)}" for found in AS_OF.finditer(masked(body))}
         if len(times) > 1:
             raise refusal("AS OF SYSTEM TIME with different times")
         translation.as_of = "".join(times)
-        self._tree = self._tree or parse_duckdb(substituted(_AS_OF, body, lambda _: " "))
+        self._tree = self._tree or parse_duckdb(substituted(AS_OF, body, lambda _: " "))
         return f"{text[: head.end()]} {_statement(self._tree, Scope(translation), is_relation=bool(kind))}{translation.as_of}".strip()
 
 

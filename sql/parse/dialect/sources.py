@@ -128,7 +128,7 @@ class SourceGrammar(ExpressionGrammar):
             return parsed
         self.expect("(")
         open_joins, self._open_joins = self._open_joins, 0
-        if self.is_query():
+        if self.is_query() or self.peek() in ("FROM", "TABLE"):
             inner = self.query()
         else:
             inner = _as_subquery(self._source())

@@ -139,6 +139,28 @@ def test_only_conditions_on_the_file_alone_are_pushed_down(connection: Connectio
     assert given is not None
 
 
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("FROM FILE SELECT u WHERE u < 10 QUALIFY rank() OVER (ORDER BY u) < 3", 10),
+        ("SELECT 1 FROM FILE a ASOF JOIN t USING (u) WHERE a.u < 10", 10),
+        ("SELECT 1 FROM t ASOF JOIN FILE a USING (u) WHERE a.u < 10", COUNT),
+        ("SELECT 1 FROM t ANTI JOIN FILE a USING (u) WHERE a.u < 10", COUNT),
+        ("SELECT 1 FROM FILE WHERE u < 10 USING SAMPLE 5", COUNT),
+        ("SELECT 1 FROM FILE UNPIVOT (u FOR k IN (n, u)) WHERE u < 10", COUNT),
+    ],
+)
+def test_a_condition_is_pushed_down_only_if_both_dialects_allow_it(file: Path, text: str, expected: int) -> None:
+    assert sent(text.replace("FILE", f"'{file}'")) == expected
+
+
+def test_columns_that_differ_only_in_case_are_sent_together_and_unfiltered(tmp_path: Path) -> None:
+    pq.write_table(pa.table({"a": [0, 0], "Q": [1, 2], "q": [2, 1]}), path := tmp_path / "f.parquet")
+    with dsdb.connect(dialect="duckdb") as connection:
+        assert connection.execute(f"SELECT q_1 FROM '{path}'").fetchall() == [(2,), (1,)]
+        assert connection.execute(f"SELECT q FROM '{path}' WHERE q > 1").fetchall() == [(2,)]
+
+
 def test_invalid_sql_has_no_conditions() -> None:
-    assert conditions_on("x", tables_in("SELECT FROM x WHERE")) == ()
+    assert conditions_on(tables_in("SELECT FROM x WHERE")["x"]) == ()
     assert filter_of((), ROWS.schema) is None
