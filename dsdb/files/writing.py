@@ -53,8 +53,11 @@ class RowWriter(Protocol):
 
 
 @contextlib.contextmanager
-def created(file: Location) -> Iterator[Sink]:
-    """Create a file that appears when the block ends, and not at all if the block fails.  Raises OperationalError."""
+def created(file: Location, *, suffix: str = PARTIAL) -> Iterator[Sink]:
+    """Create a file that appears when the block ends, and not at all if the block fails.  Raises OperationalError.
+
+    suffix: follows the name of a local file until then.
+    """
     if file.is_object:
         try:
             with uploaded(file) as waiting:
@@ -63,7 +66,7 @@ def created(file: Location) -> Iterator[Sink]:
             raise unreachable(file.name, error) from None
         return
     is_local = type(file.system).__name__ == "LocalFileSystem"
-    part = Location(file.system, file.path + PARTIAL, file.name) if is_local else file
+    part = Location(file.system, file.path + suffix, file.name) if is_local else file
     if is_local:
         # A process that hangs may still write to the old one.
         with contextlib.suppress(OSError):

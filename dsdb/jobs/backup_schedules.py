@@ -85,7 +85,7 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         is_full = not (schedule.folder and schedule.full) or schedule.full_due_ms <= schedule.due_ms
         folder = f"{due:%Y-%m-%d-%H%M%S}" if is_full else schedule.folder
         for pause_s in (*PAUSES_S, None):
-            why, is_final, made_at = await self._attempt(schedule, folder, due, is_full=is_full)
+            why, is_final, made_at = await self._attempt(claim, schedule, folder, due, is_full=is_full)
             if is_final or pause_s is None:
                 break
             await claim.store(why=why)
@@ -101,13 +101,17 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         # The user may have chosen another time meanwhile.
         await claim.change(lambda stored: fields | next_due if stored.due_ms == schedule.due_ms else fields)
 
-    async def _attempt(self, schedule: BackupSchedule, folder: str, due: datetime, *, is_full: bool) -> tuple[str, bool, Timestamp]:
+    async def _attempt(
+        self, claim: Claim[BackupSchedule], schedule: BackupSchedule, folder: str, due: datetime, *, is_full: bool
+    ) -> tuple[str, bool, Timestamp]:
         """Make the backup, unless it is there.  Return why that failed, or "", whether not to try again, and its timestamp."""
         place = inside(schedule.place, folder)
         what = f"schedule {schedule.name}: {'full' if is_full else 'incremental'} backup into {without_passwords(place)}"
         try:
             made = await self._made_before(schedule, f"SHOW BACKUP {quoted_text(place)}{schedule.options}", due, is_full=is_full)
             if made is None:
+                # From here on, the lock on the directory guards each write.
+                await claim.confirm()
                 kind = "" if is_full else " INCREMENTAL"
                 result = await self._run(schedule, f"BACKUP {schedule.subject} INTO {quoted_text(place)}{kind}{schedule.options}")
                 made = _last_time(result)

@@ -307,6 +307,7 @@ class _Run:
         try:
             await self._lock(session)
             await self._record_start(session.pid)
+            await self._claim.confirm()  # the lock stops only commits, and a command may also write files
         except (PortError, SqlError) as error:
             raise CannotConnectNowError(f"the run could not start: {error}") from error
 

@@ -2,8 +2,8 @@
 
     kafka://KEY:SECRET@broker1:9092,broker2:9092/orders?sasl.mechanism=SCRAM-SHA-512
 
-Kafka's options have the names that its clients give them.  A password can only stand before the @, where lists and logs hide it.  Errors
-do not quote a URL, because it may have secrets.
+Kafka's options, except `transactions`, have the names that its clients give them.  A password can only stand before the @, where lists and
+logs hide it.  Errors do not quote a URL, because it may have secrets.
 
 Two feeds in one directory would give a receiver a wrong copy of the table.  That gives only a warning, because released versions allowed
 it.  Object stores are not listed, because one that is down must not delay the statement.
@@ -25,6 +25,7 @@ _HOST = re.compile(r"[\w.%:-]+", re.ASCII)
 _UNESCAPED = "%/?:@!$&'()*+,;=[]~|^{}`\\\"<>"
 """Signs that stay as they are in the path and query.  Blanks and other characters than ASCII get percent escapes."""
 _HTTP_HINT = "Write https://host:port/path, with USER:PASSWORD@ before the host if it asks for one; escape / ? # in these as %2F %3F %23."
+KAFKA_TRANSACTIONS = "transactions"
 _KAFKA_OPTIONS = (
     "security.protocol",
     "sasl.mechanism",
@@ -33,6 +34,7 @@ _KAFKA_OPTIONS = (
     "ssl.key.location",
     "compression.type",
     "message.max.bytes",
+    KAFKA_TRANSACTIONS,
 )
 _TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
 _BROKER = re.compile(r"\s*(?:[\w.-]+|\[[\w:.%]+\])(?::(?P<port>\d{1,5}))?", re.ASCII)
@@ -79,6 +81,7 @@ class KafkaPlace(NamedTuple):
 
     topic: str
     settings: dict[str, str]
+    uses_transactions: bool
 
 
 def kafka_place(url: str) -> KafkaPlace:
@@ -95,7 +98,7 @@ def kafka_place(url: str) -> KafkaPlace:
         found = _BROKER.fullmatch(broker)
         if found is None or not 0 < int(found["port"] or 1) <= 65535:
             raise InvalidParameterError("each broker in the URL of a Kafka topic needs a host and a port from 1 to 65535", hint=_KAFKA_HINT)
-    options = dict(parse_qsl(parts.query, keep_blank_values=True))
+    options = kafka_options(url)
     unknown = sorted(set(options) - set(_KAFKA_OPTIONS))
     if unknown:
         raise InvalidParameterError(
@@ -103,13 +106,20 @@ def kafka_place(url: str) -> KafkaPlace:
         )
     if not re.fullmatch(r"\d{4,10}", options.get("message.max.bytes", "1000"), re.ASCII):
         raise InvalidParameterError("message.max.bytes of a Kafka topic must be a number of at least 1000")
+    if (transactions := options.pop(KAFKA_TRANSACTIONS, "true")) not in ("true", "false"):
+        raise InvalidParameterError('option "transactions" of a Kafka topic must be true or false')
     settings = {"bootstrap.servers": brokers}
     if log_in:
         name, _, password = log_in.partition(":")
         # Passwords travel encrypted unless the URL says otherwise.
         settings |= {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN"}
         settings |= {"sasl.username": unquote(name), "sasl.password": unquote(password)}
-    return KafkaPlace(topic, settings | options)
+    return KafkaPlace(topic, settings | options, uses_transactions=transactions == "true")
+
+
+def kafka_options(url: str) -> dict[str, str]:
+    """Return the options in a well-formed URL."""
+    return dict(parse_qsl(urlsplit(url).query, keep_blank_values=True))
 
 
 def check_kafka_client() -> None:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from dsdb.sql.admin.destinations import check_kafka_client, directory_warnings, http_place, kafka_place
+from dsdb.sql.admin.destinations import KAFKA_TRANSACTIONS, check_kafka_client, directory_warnings, http_place, kafka_options, kafka_place
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.catalog.cluster_settings import ClusterSetting, SettingKind
@@ -43,6 +43,8 @@ _OPTIONS |= {"request_bytes": (HTTP,), "large_rows": (HTTP, KAFKA), "resolved_ke
 """Option → formats of the feeds that take it."""
 _REQUEST_BYTES = ClusterSetting(name="request_bytes", kind=SettingKind.BYTES, default=0, least=2**10, most=2**30, description="")
 _DAY_US = 86_400_000_000
+_KAFKA_TRANSACTIONS_SINCE = 7
+"""Nodes of an earlier format would fail a feed whose URL has that option."""
 
 
 class FeedPlan:
@@ -101,6 +103,8 @@ class FeedPlan:
 
 async def _store(feed: ChangeFeed, before: ChangeFeed | None, execution: Execution) -> tuple[Notice, ...]:
     """Write the row of a feed, and return warnings."""
+    if feed.format == KAFKA and KAFKA_TRANSACTIONS in kafka_options(feed.place):
+        await execution.services.catalogs.check_versions(f'option "{KAFKA_TRANSACTIONS}" of a Kafka topic is', _KAFKA_TRANSACTIONS_SINCE)
     warnings = await directory_warnings(feed, before, execution) if feed.format in FILE_FORMATS else ()
     put_feed(execution.txn, feed)
     return warnings

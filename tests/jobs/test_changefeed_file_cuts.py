@@ -20,10 +20,10 @@ def test_files_do_not_depend_on_the_batches(tmp_path: Path, monkeypatch: pytest.
 
     def files(batch_rows: int) -> list[str]:
         sink = sinks.FileSink(ChangeFeed(1, 1, "f", 1, str(tmp_path), "jsonl", 200, 0), is_shared=False)
-        sink.begin(work, 0)
+        list(sink.begin(work, 0))
         for at in range(0, len(rows), batch_rows):
-            sink.write(ChangedRows(rows.slice(at, batch_rows)))
-        sink.end()
+            list(sink.write(ChangedRows(rows.slice(at, batch_rows))))
+        list(sink.end())
         return [path.read_text() for path in sorted(tmp_path.iterdir())]
 
     first = files(7)

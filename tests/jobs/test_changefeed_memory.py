@@ -1,6 +1,6 @@
 """The buffers of sinks count in the node's budget, and get smaller when it is short."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 
@@ -33,13 +33,13 @@ def budget() -> Iterator[MemoryBudget]:
     ACCOUNT.reset(token)
 
 
-def send(budget: MemoryBudget, place: str, format_: str) -> None:
+def send(budget: MemoryBudget, place: str, format_: str, batches: Sequence[pa.RecordBatch] = (ROW,) * ROWS) -> None:
     with closing(sink_of(ChangeFeed(1, 1, "f", 1, place, format_, 200, 0, request_bytes=1 << 30), is_shared=False)) as sink:
-        sink.begin(NO_ROUND._replace(columns=[Column(name, TEXT) for name in ROW.schema.names], schema=ROW.schema, is_resolved=False), 0)
-        for _ in range(ROWS):
-            sink.write(ChangedRows(ROW))
-        assert budget.taken_bytes
-        sink.end()
+        work = NO_ROUND._replace(columns=[Column(name, TEXT) for name in ROW.schema.names], schema=ROW.schema, is_resolved=False)
+        list(sink.begin(work, 0))
+        taken = [budget.taken_bytes for batch in batches for _ in sink.write(ChangedRows(batch))]
+        assert any([*taken, budget.taken_bytes])
+        list(sink.end())
         assert not budget.taken_bytes
 
 
@@ -58,5 +58,5 @@ def test_requests_get_smaller(budget: MemoryBudget, receiver: Receiver) -> None:
 def test_fewer_messages_wait_for_kafka(budget: MemoryBudget, brokers: str, monkeypatch: pytest.MonkeyPatch) -> None:
     flush, flushes = KafkaClient.flush, []
     monkeypatch.setattr(KafkaClient, "flush", lambda client: flushes.append(flush(client)))
-    send(budget, f"kafka://{brokers}/memory", KAFKA)
+    send(budget, f"kafka://{brokers}/memory", KAFKA, [pa.concat_batches([ROW] * ROWS)])
     assert len(flushes) == 3

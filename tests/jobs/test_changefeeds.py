@@ -9,13 +9,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
+import confluent_kafka
 import pyarrow.parquet as pq
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.jobs.change_feeds import feed_run
+from dsdb.jobs.change_feeds import feed_run, http_sink, kafka_sink
 from dsdb.jobs.runner import JobRunner
 from dsdb.sql.admin import feed_commands
 
@@ -133,6 +134,19 @@ def test_feeds_reach_files_and_servers(connection: Connection, receiver: Receive
         connection.execute("ALTER CHANGEFEED lines RESUME")
 
 
+def test_an_idle_feed_sends_resolved_timestamps(connection: Connection, receiver: Receiver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http_sink, "QUIET_S", 0.0)
+    connection.execute("CREATE TABLE t AS SELECT 1 AS id")
+    connection.execute(f"CREATE CHANGEFEED f FOR TABLE t INTO '{receiver.url}' WITH (interval '20ms')")
+    [(later,)] = connection.execute("SELECT system_timestamp()").fetchall()
+    wait_for(lambda: any(body["resolved"] > later and body["rows"] == [] for body in receiver.received))
+    # A server that takes no requests without rows does not disturb the feed.
+    refused: list[bytes] = []
+    receiver.answer = lambda body: refused.append(body) or 400
+    wait_for(lambda: len(refused) > 2)
+    assert connection.execute("SELECT state, why FROM system.jobs WHERE kind = 'changefeed'").fetchall() == [("running", None)]
+
+
 @pytest.fixture(scope="module")
 def brokers() -> Iterator[str]:
     """Two brokers on the loopback interface, which live as long as this client."""
@@ -174,6 +188,39 @@ def test_the_changes_of_a_row_stay_in_one_partition_of_kafka(connection: Connect
     consumer.close()
 
 
+@pytest.mark.parametrize(
+    ("query", "refusal", "wanted"),
+    [
+        ("", None, [True]),
+        ("?transactions=false", None, [False]),
+        ("", KafkaError(KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, fatal=True), [True, False]),
+        ("", KafkaError(KafkaError._TIMED_OUT, retriable=True), [True, False]),
+    ],
+    ids=["allowed", "turned off", "forbidden", "no coordinator"],
+)
+def test_a_feed_uses_the_transactions_of_kafka_where_it_can(
+    connection: Connection, brokers: str, monkeypatch: pytest.MonkeyPatch, query: str, refusal: KafkaError | None, wanted: list[bool]
+) -> None:
+    have_ids = []
+
+    class Refusing(Producer):
+        def __init__(self, settings: dict[str, Any]) -> None:
+            have_ids.append("transactional.id" in settings)
+            super().__init__(settings)
+
+        def init_transactions(self, timeout: float = -1) -> None:
+            if refusal is not None:
+                raise KafkaException(refusal)
+            super().init_transactions(timeout)
+
+    monkeypatch.setattr(confluent_kafka, "Producer", Refusing)
+    monkeypatch.setattr(kafka_sink, "SILENT_S", 60.0)
+    connection.execute("CREATE TABLE t AS SELECT 1 AS id")
+    connection.execute(f"CREATE CHANGEFEED f FOR TABLE t INTO 'kafka://{brokers}/transactions{query}'")
+    wait_for(lambda: connection.execute("SELECT done FROM system.jobs WHERE kind = 'changefeed'").fetchall() == [(1,)])
+    assert have_ids == wanted
+
+
 def test_a_feed_waits_for_its_broker(connection: Connection) -> None:
     connection.execute("CREATE TABLE w AS SELECT 1 AS id")
     with socket.socket() as closed:
@@ -198,6 +245,7 @@ def test_feeds_are_checked_when_they_are_created(connection: Connection) -> None
         ("https:///x", "", "no valid host"),
         ("kafka://127.0.0.1:9o92/t", "", "a port from 1 to 65535"),
         ("kafka://127.0.0.1:1/t?message.max.bytes=many", "", "must be a number"),
+        ("kafka://127.0.0.1:1/t?transactions=no", "", "must be true or false"),
         ("s3:///x", "", "names no bucket"),
         ("/x", "WITH (large_rows 'key')", "only for changefeeds into http and kafka"),
         ("http://127.0.0.1:1/", "WITH (request_bytes '1')", 'invalid value for option "request_bytes"'),

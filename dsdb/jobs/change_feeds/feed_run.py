@@ -4,6 +4,7 @@
 
 Invariants:
 - At least once, never a gap: a step that fails is continued after the last piece that the sink has confirmed.
+- The feed confirms its claim before each request, file, or batch of messages.  So a node that was paused sends at most one of them late.
 - A failure of the sink or of the cluster only delays the feed.  It ends as `failed` if a repetition cannot help.  The row says why.
 """
 
@@ -11,11 +12,11 @@ import itertools
 import logging
 import math
 from collections.abc import Iterator
-from contextlib import aclosing
+from contextlib import aclosing, closing
 
 import trio
 
-from dsdb.jobs.change_feeds.rounds import FeedStep, RefusedError, Rows, SinkError, first_step, next_step
+from dsdb.jobs.change_feeds.rounds import Effects, FeedStep, RefusedError, Rows, SinkError, first_step, next_step
 from dsdb.jobs.change_feeds.sinks import Sink, sink_of
 from dsdb.jobs.runner import WHY_CHARS_MAX
 from dsdb.sql.admin.destinations import feeds_beside
@@ -34,6 +35,7 @@ RETRY_MIN_S, RETRY_MAX_S = 0.5, 15.0
 """Bounds of the back-off after a failed step."""
 CLOSE_S = 2.0
 """Time limit for the end of a run."""
+_ENDED = object()
 _TOO_OLD = "The feed fell further behind than the cluster setting version_hold allows: create another one into an empty place."
 
 
@@ -154,10 +156,10 @@ class FeedRun:
         for work in step.rounds:
             parts = [(number, rows) for rows, number in zip(work.rows, numbers) if number >= begun.part]
             if parts:
-                await trio.to_thread.run_sync(sink.begin, work, begun.files if parts[0][0] == begun.part else 0)
+                await self._perform(sink.begin(work, begun.files if parts[0][0] == begun.part else 0))
                 for number, rows in parts:
                     await self._send_part(sink, rows, begun if number == begun.part else FeedProgress(begun.now, number))
-                await trio.to_thread.run_sync(sink.end)
+                await self._perform(sink.end())
                 self._advance(self._resolved, FeedProgress(begun.now, parts[-1][0] + 1))
         self._advance(step.until, None)
         if self._rows != self._claim.row.rows or self._claim.row.why:
@@ -170,11 +172,17 @@ class FeedRun:
             async for batch in batches:
                 for piece in cutter.cut(batch):
                     if isinstance(piece, bytes):
-                        files = await trio.to_thread.run_sync(sink.flush)
-                        self._advance(self._resolved, FeedProgress(begun.now, begun.part, piece, files))
+                        await self._perform(sink.flush())
+                        self._advance(self._resolved, FeedProgress(begun.now, begun.part, piece, sink.files))
                     else:
-                        await trio.to_thread.run_sync(sink.write, piece)
+                        await self._perform(sink.write(piece))
                         self._unconfirmed += piece.batch.num_rows
+
+    async def _perform(self, effects: Effects) -> None:
+        """Do the work of a sink in worker threads, and confirm the claim before each of its effects."""
+        with closing(effects):
+            while await trio.to_thread.run_sync(next, effects, _ENDED) is not _ENDED:
+                await self._claim.confirm()
 
     def _advance(self, resolved: Timestamp, progress: FeedProgress | None) -> None:
         """Note how far the sink is, once it has confirmed all rows."""

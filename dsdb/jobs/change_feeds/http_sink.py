@@ -4,6 +4,7 @@
 
 Invariants:
 - The last request of a resolved round has its timestamp in `resolved`, the others null.
+- An idle feed sends a resolved timestamp without rows every QUIET_S.  It ignores a failure, because a server need not expect these.
 - A body has at most REQUEST_ROWS rows and `request_bytes` bytes.  Without that option, a larger row has a request of its own.
 - If the server answers 413, the rows go again in smaller requests.  Requests also get smaller if the node's budget is short.
 - A request goes to the server that the URL names.  Redirects are errors.
@@ -13,12 +14,14 @@ import base64
 import contextlib
 import http.client
 import ssl
+import time
+from collections.abc import Generator
 from typing import NamedTuple
 
 import msgspec
 
 from dsdb.jobs.change_feeds.json_rows import JsonRows, json_rows, too_large
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round, SinkError
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, QUIET_S, Effects, Round, SinkError
 from dsdb.sql.admin.destinations import http_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.history.table_changes import ChangedRows
@@ -30,6 +33,8 @@ REQUEST_BYTES = 1_000_000
 REQUEST_ROWS = 1_000
 ANSWER_S = 30.0
 """Time limit for each step of a request."""
+CONNECT_S = 1.0
+"""If a connection takes longer to open, the feed confirms its claim again."""
 _SEPARATOR = b", "
 
 
@@ -45,6 +50,7 @@ class HttpSink:
     """Posts JSON.  Raises InvalidParameterError for a bad URL."""
 
     piece_rows = REQUEST_ROWS
+    files = 0
 
     def __init__(self, feed: ChangeFeed) -> None:
         self._feed = feed
@@ -57,31 +63,37 @@ class HttpSink:
         """Of the rows that wait: as Arrow, as lines, and twice while a body is joined."""
         self._owes_resolved = feed.progress is not None
         """Whether the server has rows that no resolved timestamp has followed."""
+        self._posted_at = time.monotonic()
+        """When the last request began."""
 
-    def begin(self, work: Round, files: int) -> None:
+    def begin(self, work: Round, files: int) -> Effects:
         """Begin a round."""
         self._round, self._waiting = work, []
+        yield from ()
 
-    def write(self, changed: ChangedRows) -> None:
+    def write(self, changed: ChangedRows) -> Effects:
         """Send the requests that are full, and keep the last one."""
         for rows in json_rows(changed.batch, self._round):
             self._waiting += [_Row(line, rows, at) for at, line in enumerate(rows.lines)]
             while (count := self._next_count()) < len(self._waiting):
-                self._send(count, None)
+                yield from self._send(count, None)
             if not self._size.fits(sum([len(row.line) for row in self._waiting])):
-                self.flush()
+                yield from self.flush()
 
-    def flush(self) -> int:
+    def flush(self) -> Effects:
         """Send the rows that wait."""
         while self._waiting:
-            self._send(self._next_count(), None)
-        return 0
+            yield from self._send(self._next_count(), None)
 
-    def end(self) -> None:
-        """Send the last rows.  A round without changes sends nothing, unless it resolves earlier rows."""
+    def end(self) -> Effects:
+        """Send the last rows.  A round without changes sends nothing, unless it resolves earlier rows or ends a quiet time."""
+        is_idle = not self._waiting and not self._owes_resolved
+        if is_idle and self._round.is_resolved and time.monotonic() - self._posted_at >= QUIET_S:
+            with contextlib.suppress(SinkError):
+                yield from self._send(0, self._round.until)
         while self._waiting or (self._owes_resolved and self._round.is_resolved):
             count = self._next_count()
-            self._send(count, self._round.until if count == len(self._waiting) and self._round.is_resolved else None)
+            yield from self._send(count, self._round.until if count == len(self._waiting) and self._round.is_resolved else None)
         self.close()
 
     def close(self) -> None:
@@ -102,12 +114,12 @@ class HttpSink:
         head = msgspec.json.encode({"feed": self._feed.name, "table": self._round.table, "resolved": resolved})
         return head[:-1] + b', "rows": [' + _SEPARATOR.join([row.line for row in self._waiting[:count]]) + b"]}"
 
-    def _send(self, count: int, resolved: int | None) -> None:
+    def _send(self, count: int, resolved: int | None) -> Effects:
         """Send the first rows, or make the next request smaller.  Raises SinkError."""
         body, host = self._body(count, resolved), self._place.host
         if count and 0 < self._feed.request_bytes < len(body):
             self._shrink_row(f"request_bytes allows ({self._feed.request_bytes})", "Raise this option")
-        elif 200 <= (status := self._post(body)) < 300:
+        elif 200 <= (status := (yield from self._post(body))) < 300:
             del self._waiting[:count]
             self._owes_resolved = resolved is None
         elif status != http.client.REQUEST_ENTITY_TOO_LARGE or not count:
@@ -126,7 +138,7 @@ class HttpSink:
             raise too_large(source.keys()[at], len(line), limit, remedy)
         self._waiting[0] = _Row(source.without_values(at), None, at)
 
-    def _post(self, body: bytes) -> int:
+    def _post(self, body: bytes) -> Generator[None, None, int]:
         """Send a request, and return the status of its answer.  Raises SinkError."""
         place, headers = self._place, {"Content-Type": "application/json"}
         if place.log_in is not None:
@@ -136,8 +148,12 @@ class HttpSink:
             if place.is_encrypted
             else http.client.HTTPConnection(place.host, place.port, timeout=ANSWER_S)
         )
+        yield
+        self._posted_at = time.monotonic()
         try:
             connection.connect()
+            if time.monotonic() - self._posted_at > CONNECT_S:
+                yield
             # A server may answer 413 and close the connection before it has read the body.
             is_sent = False
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):

@@ -7,25 +7,30 @@ Invariants:
 - The key is the row's primary key, so one partition has all changes of a row.  A table without one has a hidden number for each row.
 - With the option `tombstones`, the key without a value follows each delete, so that a compacted topic forgets the row.
 - Resolved timestamps have a key only if the feed names one, or if the topic refuses them without one.
+- Messages go in Kafka's transactions, under one id for each feed.  A client that registers this id fences all earlier ones, and it sends
+  only if the feed's claim has held since.  So the brokers refuse a former node's messages, even those that waited in its client.
+- Brokers that refuse transactions get the messages without them, and so without fencing.
 """
 
 import contextlib
+import logging
 import time
-from collections.abc import Iterator
+import zlib
+from collections.abc import Generator, Iterator
 from typing import Any
 
 import msgspec
 
 from dsdb.jobs.change_feeds.json_rows import json_rows, too_large
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, QUIET_S, Effects, RefusedError, Round, SinkError
 from dsdb.sql.admin.destinations import KafkaPlace, check_kafka_client, kafka_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.errors import SqlError
 from dsdb.sql.history.table_changes import ChangedRows, ChangeKind
 from dsdb.sql.resources.memory_budget import BufferSize
 
-QUIET_S = 10.0
-"""Time between two resolved timestamps while nothing changes."""
+log = logging.getLogger("dsdb.jobs")
+
 RESOLVED_KEY = b'"resolved"'
 """Key of resolved timestamps in a topic that refuses messages without one.  No row has it, because it is no array."""
 MESSAGE_OVERHEAD_BYTES = 100
@@ -61,16 +66,20 @@ class InvalidMessageError(SinkError):
     """A broker has refused a message as invalid, as a compacted topic does one without a key."""
 
 
+class NoTransactionsError(SinkError):
+    """The brokers answer, but lack transactions or do not allow them to this user."""
+
+
 class KafkaClient:
     """Sends messages to a Kafka topic, over the library `confluent_kafka`.  All methods block.  After an error it must be closed.
 
     Invariants:
-    - `flush` returns when all in-sync replicas have every message.
+    - `flush` returns when all in-sync replicas have every message, and their transaction has committed.
     - The messages of a partition arrive in their order.  After one that fails, none follows.
     """
 
-    def __init__(self, place: KafkaPlace) -> None:
-        """Raises SinkError if the library is missing or refuses the settings."""
+    def __init__(self, place: KafkaPlace, transactional_id: str | None = None) -> None:
+        """Raises SinkError if the library is missing or refuses the settings.  A client with an id must `register` before it sends."""
         try:
             check_kafka_client()
         except SqlError as error:
@@ -86,11 +95,33 @@ class KafkaClient:
         """The last problem with a broker."""
         self._is_cut_off = False
         """Whether no broker could be reached since the last message that arrived."""
+        self._has_transactions = transactional_id is not None
+        self._is_in_transaction = False
+        identity = {} if transactional_id is None else {"transactional.id": transactional_id}
         try:
-            self._producer = Producer(_SETTINGS | place.settings | {"error_cb": self._report})
+            self._producer = Producer(_SETTINGS | place.settings | identity | {"error_cb": self._report})
         except KafkaException as error:
             raise RefusedError(f"Kafka's client refuses the options of the URL: {_text(error.args[0])}") from error
         self.message_bytes_max = int(place.settings.get("message.max.bytes", MESSAGE_BYTES))
+
+    def register(self) -> None:
+        """Fence all earlier clients with this one's id.  Raises NoTransactionsError, and SinkError if no broker answers."""
+        from confluent_kafka import KafkaException
+
+        # Count steps, not time: a pause of this process says nothing about the brokers.
+        for _ in range(round(SILENT_S / STEP_S)):
+            try:
+                self._producer.init_transactions(STEP_S)
+                return
+            except KafkaException as error:
+                refusal = error.args[0]
+            if not refusal.retriable():
+                raise NoTransactionsError(_text(refusal))
+            self._producer.poll(0)
+            if self._is_cut_off:
+                raise SinkError(self._trouble)
+        self.partitions()
+        raise NoTransactionsError(_text(refusal))
 
     def send(self, value: bytes | None, key: bytes | None = None, partition: int = -1) -> None:
         """Send a message in the background; by default, to the partition that the key chooses.  Raises SinkError."""
@@ -98,15 +129,16 @@ class KafkaClient:
 
         while True:
             try:
+                if self._has_transactions and not self._is_in_transaction:
+                    self._producer.begin_transaction()
+                    self._is_in_transaction = True
                 self._producer.produce(self._topic, value, key, partition, on_delivery=self._delivered)
             except BufferError:
                 # The library holds as much as it may.
                 self._wait(len(self._producer) // 2)
                 continue
             except KafkaException as error:
-                # After a broker has refused a message, the library refuses all later ones.  Its report names the cause.
-                self._producer.poll(0)
-                raise self._failure or _error_of(error.args[0]) from error
+                raise self._cause_of(error.args[0]) from error
             self._producer.poll(0)
             if self._size.add(len(value or b"") + len(key or b"") + MESSAGE_OVERHEAD_BYTES):
                 self.flush()
@@ -114,7 +146,15 @@ class KafkaClient:
 
     def flush(self) -> None:
         """Wait until the brokers have every message.  Raises SinkError."""
+        from confluent_kafka import KafkaException
+
         self._wait(0)
+        if self._is_in_transaction:
+            try:
+                self._producer.commit_transaction(SILENT_S)
+            except KafkaException as error:
+                raise self._cause_of(error.args[0]) from error
+            self._is_in_transaction = False
         self._size.close()
 
     def partitions(self) -> list[int]:
@@ -131,9 +171,20 @@ class KafkaClient:
 
     def close(self) -> None:
         """Forget messages that have not been sent."""
-        self._producer.purge()
-        self._producer.flush(STEP_S)
+        from confluent_kafka import KafkaException
+
+        with contextlib.suppress(KafkaException):  # a client that was fenced refuses all calls
+            self._producer.purge()
+            self._producer.flush(STEP_S)
+            if self._is_in_transaction:
+                # Consumers of committed messages wait for its end.  Otherwise the next client or a timeout ends it.
+                self._producer.abort_transaction(STEP_S)
         self._size.close()
+
+    def _cause_of(self, error: Any) -> SinkError:
+        """Explain a refused call.  After a broker has refused a message, the library refuses all calls, and reports that message."""
+        self._producer.poll(STEP_S)
+        return self._failure or _error_of(error)
 
     def _wait(self, left_max: int) -> None:
         """Wait until at most so many messages are left."""
@@ -187,6 +238,7 @@ class KafkaSink:
     """Keeps a client between rounds.  A round that follows a failed one opens another."""
 
     piece_rows = 20_000
+    files = 0
 
     def __init__(self, feed: ChangeFeed) -> None:
         self._feed = feed
@@ -202,17 +254,19 @@ class KafkaSink:
         """Whether this round has sent rows."""
         self._resolved_at = -QUIET_S
 
-    def begin(self, work: Round, files: int) -> None:
+    def begin(self, work: Round, files: int) -> Effects:
         """Begin a round."""
         if self._is_open:
             self.close()
         self._round, self._is_open, self._is_changed = work, True, False
         self._largest = (0, b"")
+        yield from ()
 
-    def write(self, changed: ChangedRows) -> None:
-        """Give rows to the client, which sends them in the background."""
-        client = self._opened()
+    def write(self, changed: ChangedRows) -> Effects:
+        """Send rows, and wait until the brokers have them.  The next rows may take longer to find than a transaction may stay open."""
+        client = yield from self._opened()
         for rows in json_rows(changed.batch, self._round, changed.row_ids):
+            yield
             for at, (key, value, kind) in enumerate(zip(rows.keys(), rows.lines, rows.kinds(), strict=True)):
                 if self._feed.omits_large_rows and len(key) + len(value) + MESSAGE_OVERHEAD_BYTES > client.message_bytes_max:
                     value = rows.without_values(at)
@@ -221,26 +275,26 @@ class KafkaSink:
                     client.send(value, key)
                     if self._feed.sends_tombstones and kind == ChangeKind.DELETE:
                         client.send(None, key)
+        with self._naming_large_row():
+            client.flush()
         self._is_changed = True
 
-    def flush(self) -> int:
-        """Wait until the brokers have the rows."""
-        with self._naming_large_row():
-            self._opened().flush()
-        return 0
+    def flush(self) -> Effects:
+        """Do nothing, because `write` leaves no rows waiting."""
+        yield from ()
 
-    def end(self) -> None:
-        """Wait until the brokers have the rows, then tell every partition so."""
-        if self._is_changed or time.monotonic() - self._resolved_at >= QUIET_S:
-            self.flush()
-            if self._round.is_resolved:
-                self._send_resolved()
+    def end(self) -> Effects:
+        """Tell every partition that the brokers have the rows."""
+        if self._round.is_resolved and (self._is_changed or time.monotonic() - self._resolved_at >= QUIET_S):
+            yield from self._send_resolved()
         self._is_open = False
 
-    def _send_resolved(self) -> None:
-        client = self._opened()
+    def _send_resolved(self) -> Effects:
+        client = yield from self._opened()
+        partitions = client.partitions()
+        yield
         try:
-            for partition in client.partitions():
+            for partition in partitions:
                 client.send(msgspec.json.encode({"resolved": self._round.until}), self._resolved_key, partition)
             client.flush()
         except InvalidMessageError:
@@ -249,7 +303,7 @@ class KafkaSink:
             # The topic is compacted.
             self._resolved_key = RESOLVED_KEY
             self.close()
-            self._send_resolved()
+            yield from self._send_resolved()
         self._resolved_at = time.monotonic()
 
     @contextlib.contextmanager
@@ -267,6 +321,15 @@ class KafkaSink:
             client, self._client = self._client, None
             client.close()
 
-    def _opened(self) -> KafkaClient:
+    def _opened(self) -> Generator[None, None, KafkaClient]:
+        if self._client is None and self._place.uses_transactions:
+            # A restored feed has the job id of its original, but another `began_us`.
+            self._client = KafkaClient(self._place, f"dsdb-{self._feed.began_us}-{zlib.crc32(self._feed.key):08x}")
+            yield
+            try:
+                self._client.register()
+            except NoTransactionsError as error:
+                log.warning("changefeed %s runs without transactions, so Kafka cannot fence its former nodes: %s", self._feed.name, error)
+                self.close()
         self._client = self._client or KafkaClient(self._place)
         return self._client

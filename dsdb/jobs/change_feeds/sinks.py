@@ -5,14 +5,15 @@
 Invariants:
 - `flush` and `end` return when the sink has everything: files are complete and synced, and the server has answered each request with 2xx.
 - Files in the order of their names have the changes of each row in their order, if repetitions are left out.
+- An unfinished local file has its node's id in its name.  The next node of the feed removes it, so the former one cannot complete it.
 
-All methods block, so they run in worker threads.
+All methods block, so they run in worker threads.  Those that return `Effects` work only while the caller iterates.
 """
 
 import re
 import zlib
-from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, Protocol
 
 import numpy as np
@@ -27,7 +28,7 @@ from dsdb.files.options import FileOptions
 from dsdb.files.writing import PARTIAL, created, writer_of
 from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, Effects, RefusedError, Round, SinkError
 from dsdb.protocol.messages import Column
 from dsdb.sql.admin import feed_commands
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
@@ -47,17 +48,19 @@ class Sink(Protocol):
 
     piece_rows: int
     """Rows after which the feed notes its progress."""
+    files: int
+    """Files of the round so far."""
 
-    def begin(self, work: Round, files: int) -> None:
+    def begin(self, work: Round, files: int) -> Effects:
         """Begin a round, or continue it after some files.  What is left of an unfinished one is dropped."""
 
-    def write(self, rows: ChangedRows) -> None:
+    def write(self, rows: ChangedRows) -> Effects:
         """Send rows, or keep them until `flush` or `end`.  Raises SinkError."""
 
-    def flush(self) -> int:
-        """Return when the sink has the rows so far, with the number of the round's files.  Raises SinkError."""
+    def flush(self) -> Effects:
+        """End when the sink has the rows so far.  Raises SinkError."""
 
-    def end(self) -> None:
+    def end(self) -> Effects:
         """End the round.  Raises SinkError."""
 
     def close(self) -> None:
@@ -110,80 +113,80 @@ class FileSink:
         """Of its files.  Two feeds may have rounds of the same timestamp, and must not replace each other's files."""
         self._is_tidy = False
         self._round = NO_ROUND
-        self._number = 0
-        """Files of the round so far."""
+        self.files = 0
         self._file = ExitStack()
         self._writer: Any = None
         self._types: list[pa.DataType] = []
         """Of the columns in the current file."""
         self._size = 0
 
-    def begin(self, work: Round, files: int) -> None:
-        """Begin a round.  Before the first one, remove the unfinished file of a node that was killed."""
+    def begin(self, work: Round, files: int) -> Effects:
+        """Begin a round.  Before the first one, remove the unfinished file of a node that was killed or paused."""
         self.close()
-        self._round, self._number = work, files
+        self._round, self.files = work, files
         if not self._is_tidy:
+            yield
             with suppress(DatabaseError):  # a write will report it
                 self._tidy()
                 self._is_tidy = True
 
     def _tidy(self) -> None:
-        folder, own = Folder(self._feed.place), re.compile(rf"\d{{20}}-\d{{5,}}{re.escape(self._suffix + PARTIAL)}")
+        folder, own = Folder(self._feed.place), re.compile(rf"\d{{20}}-\d{{5,}}{re.escape(self._suffix)}(\.\d+)?{re.escape(PARTIAL)}")
         is_local = url_parts(self._feed.place) is None or self._feed.place.lower().startswith("file:")
         for name in filter(own.fullmatch, folder.sizes() if is_local else ()):
             folder.remove(name)
 
-    def write(self, rows: ChangedRows) -> None:
+    def write(self, rows: ChangedRows) -> Effects:
         """Write rows to the current file, and to further ones if it gets full."""
         # A repeated piece may come in other batches.  Its files must end at the same rows, or a reader of the earlier ones would miss some.
         sizes, begin = sum(map(_value_sizes, rows.batch.columns), np.zeros(rows.batch.num_rows, np.int64)), 0
         while begin < len(sizes):
             end = begin + int(sizes[begin:].cumsum().searchsorted(FILE_BYTES - self._size)) + 1
-            self._write(rows.batch[begin:end], int(sizes[begin:end].sum()))
+            yield from self._write(rows.batch[begin:end], int(sizes[begin:end].sum()))
             begin = end
 
-    def _write(self, batch: pa.RecordBatch, size: int) -> None:
-        try:
+    def _write(self, batch: pa.RecordBatch, size: int) -> Effects:
+        with self._reporting():
             written = batch if self._feed.format == "jsonl" else _with_labels(batch, self._round.columns)
             if written.schema.types != self._types:
-                self._close()
+                yield from self.flush()
             if self._writer is None:
                 self._open(written.schema)
             self._writer.write(written)
             self._size += size
             if self._size >= FILE_BYTES:
-                self._close()
+                yield from self.flush()
+
+    def flush(self) -> Effects:
+        """Complete the current file."""
+        if self._writer is not None:
+            with self._reporting():
+                self._writer.finish()
+                yield
+                self._file.close()
+            self._writer, self._size = None, 0
+
+    def end(self) -> Effects:
+        """Complete the current file."""
+        return self.flush()
+
+    @contextmanager
+    def _reporting(self) -> Iterator[None]:
+        """Remove the unfinished file after any failure, and raise SinkError."""
+        try:
+            yield
         except Exception as error:  # raises bare Exception: file systems have their own errors
             self.close()
             raise SinkError(str(error)) from error
 
-    def flush(self) -> int:
-        """Complete the current file."""
-        self.end()
-        return self._number
-
-    def end(self) -> None:
-        """Complete the current file."""
-        try:
-            self._close()
-        except Exception as error:  # raises bare Exception: as above
-            self.close()
-            raise SinkError(str(error)) from error
-
     def _open(self, schema: pa.Schema) -> None:
-        self._number += 1
-        name = f"{self._round.until:020}-{self._number:05}{self._suffix}"
+        self.files += 1
+        name = f"{self._round.until:020}-{self.files:05}{self._suffix}"
         folder = Folder(self._feed.place)
         folder.make()
         # The feed repeats a failed piece itself, and can be paused meanwhile.
-        out = self._file.enter_context(created(folder.file(name, retries=False)))
+        out = self._file.enter_context(created(folder.file(name, retries=False), suffix=f".{self._feed.node_id}{PARTIAL}"))
         self._writer, self._types = writer_of(out, FileOptions(format=self._feed.format), self._round.columns, schema), schema.types
-
-    def _close(self) -> None:
-        if self._writer is not None:
-            self._writer.finish()
-            self._file.close()
-            self._writer, self._size = None, 0
 
     def close(self) -> None:
         """Remove the unfinished file."""

@@ -5,13 +5,15 @@
 Invariants:
 - A job's row names at most one owner.  Each write of a claim reads the row in the same serializable transaction, and only its owner writes.
 - `take` succeeds only if owner and heartbeat are still those that the caller saw.  So of two nodes that adopt a job, one fails.
-- A former owner stops at its next write or `check`.  Until then it may still work, so each kind of job makes its effects safe against
-  that: by the version of the catalogue, an epoch, a lock on the directory, or because they may be repeated.
+- A former owner stops at its next write, `check` or `confirm`.  A job calls `confirm` before each effect outside the cluster.
+- A node may pause just after that, so one effect can still come late.  Each kind of job makes its effects safe against that: by the
+  version of the catalogue, an epoch, a lock, or timestamps by which the receiver drops them.
 
 Not here: when a job is adopted (`dsdb.jobs.runner`).
 """
 
 import logging
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 
@@ -26,6 +28,8 @@ log = logging.getLogger("dsdb.jobs")
 
 TRIES = 20
 """Attempts to write a job's row while others write it."""
+HOLD_S = 6.0
+"""Age of the last heartbeat up to which a job may begin an outside effect.  Other nodes adopt the job only after twice as long."""
 
 Fields: TypeAlias = Mapping[str, object] | None
 """New values for fields of a job's row; None: do not write the row."""
@@ -95,6 +99,8 @@ class Claim(Generic[R]):
         self._deferred: dict[str, object] = {}
         """Fields to write with the next change or heartbeat."""
         self._writing = trio.Lock()
+        self._written_at = -math.inf
+        """When the last successful write of the row began, by this node's clock."""
 
     async def take(self, fields_of: Callable[[R], Fields]) -> bool:
         """Become the owner, unless a node has written the row since it was read, or `fields_of` declines."""
@@ -130,6 +136,13 @@ class Claim(Generic[R]):
         if row is None or not self._is_own(row):
             await self._cancel()
 
+    async def confirm(self) -> None:
+        """Cancel the work unless the job is still this node's, and no other node is about to adopt it."""
+        # The clock alone would miss an ALTER, and the sleep of a machine.  The read alone would miss a pause before its answer.
+        await self.check(self._begin())
+        while trio.current_time() - self._written_at > HOLD_S:
+            await self.store()
+
     async def release(self) -> None:
         """Take this node out of the row, so that another one need not wait for its silence."""
         await self._write(self._is_own, lambda _: {"node_id": 0})
@@ -149,7 +162,7 @@ class Claim(Generic[R]):
         """Change the row.  Return False if it is gone, or is not the expected one."""
         async with self._writing:
             for left in reversed(range(TRIES)):
-                txn = self._begin()
+                txn, began_at = self._begin(), trio.current_time()
                 stored: Any = await self._read(txn)
                 if stored is None or not is_expected(stored):
                     return False
@@ -164,7 +177,7 @@ class Claim(Generic[R]):
                     if not left:
                         raise
                     continue
-                self.row = changed
+                self.row, self._written_at = changed, began_at
                 self._deferred = {name: value for name, value in self._deferred.items() if (name, value) not in deferred.items()}
                 return True
         raise AssertionError("the last attempt returns or raises")
