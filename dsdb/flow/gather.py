@@ -8,6 +8,7 @@ Invariants:
 - The stream has every row of the spans exactly once, at one timestamp.  What a fragment had not returned when it broke off is split by
   range again, and read where the ranges are now.
 - A slow reader slows down the fragments (a bounded channel, then TCP) and does not fill the gateway's memory.
+- Batches, their end and errors leave only after the transaction has confirmed that the fragments saw its flushed writes (rule 68).
 - Closing the stream ends every fragment.
 """
 
@@ -139,12 +140,14 @@ class Gatherer:
         left = stage.scan.limit if stage.sql is None else None
         try:
             async for batch in receive:
+                await txn.confirm_intents()
                 if left is not None:
                     batch = batch.slice(0, left)
                     left -= batch.num_rows
                 yield batch
                 if left == 0:
                     return
+            await txn.confirm_intents()
             if stage_run.error is not None:
                 raise stage_run.error
             if not stage_run.is_done:
@@ -206,6 +209,7 @@ class Gatherer:
         with receive:
             stage_run = _StageRun(self, stage, ts, txn, txn.overlay(stage.scan.spans), send, report or StageReport(), keeping)
             await stage_run.run()
+        await txn.confirm_intents()
         if stage_run.error is not None:
             raise stage_run.error
 
@@ -239,6 +243,7 @@ class Gatherer:
         """Read all rows of scans on this node; see `dsdb.sql.ports.transactions.StageRunner.read_local`."""
         assert isinstance(txn, StageTransaction)
         tables = await self._local_reader.read(scans, txn, bytes_max=bytes_max, reports=reports)
+        await txn.confirm_intents()
         for scan, table in zip(scans, tables or ()):
             self._note_rows(scan, table.num_rows)
         return tables

@@ -22,6 +22,9 @@ from dsdb.storage.wanted_columns import WantedColumns
 
 PASSED_KEYS_MAX = 256
 """An attempt keeps its first so many locks in a range through a split or a transfer of the lease.  Its gateway notes the keys."""
+SILENCE_S = 4.0
+"""Others may take the locks of a gateway that is silent for this long, and abort its flushed transactions.  Gateways rely on it (rule 68),
+so no release may shorten it."""
 LOCKED_KEYS_MAX = 512
 """Keys of one request."""
 FURTHER_KEYS_MAX = 2_048

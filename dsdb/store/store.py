@@ -399,6 +399,9 @@ class Store(LoopEvents):
             now = self._context.split_at = self._context.clock.now()
             self.ticker.admit(made, now)
             if was_leader:
+                for attempt in made.machine.records:
+                    # Its heartbeats go to the right side now.  After a merge, the last one here would pass for a long silence (rule 68).
+                    replica.txn_state.forget_gateway(attempt)
                 # A round of heartbeats tells the followers at once that the split is committed; until then they lack the right side.
                 replica.raft.read_index(b"split")
                 self._loop.mark(replica.range_id)

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from dsdb.kv.lock_requests import SILENCE_S
 from dsdb.raft.raft_config import RaftConfig
 
 ROWS_CACHE_BYTES = 384 << 20
@@ -81,7 +82,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     committing."""
     passable_max: int = 4_096
     """Attempts whose intents a replica remembers as safe to read past.  It asks again about those it has forgotten."""
-    lock_silence_s: float = 4.0
+    lock_silence_s: float = SILENCE_S
     """Others may take a lock after its holder has been silent for this long: the holder's gateway is probably dead."""
     write_lock_wait_s: float = 0.05
     """How long a write waits for the locks of others before its gateway must take them.  Less than `staging_wait_s`, because others wait

@@ -127,6 +127,7 @@ class BlockWriter:
             place.flushed.note_block(rows, sum(map(len, (block.entry, *block.chunks, *block.large.values()))), place.sequence)
 
         await self._write_intents(place, keys, columns, send)
+        await place.flushed.confirm_intents()  # whether a row is left out depends on the transaction's earlier writes
         return np.flatnonzero(applied != actions)
 
     def _begun(self) -> BlockPlace:

@@ -1,18 +1,22 @@
-"""Flushed writes of a large transaction: intents that are written before the commit, under a PENDING record (rules 27 to 29).
+"""Flushed writes of a large transaction: intents that are written before the commit, under a PENDING record (rules 27 to 29, 68).
 
     flush ─▶ begin, at the anchor's range: a PENDING record that lists the spans about to be written
         └──▶ prewrite by range, one layer of the buffer after the other ─▶ all acknowledged, at or below `highest_ts`
     roll_back ─▶ overwrite the discarded writes in these spans with the writes before them, or with nothing
+    confirm_intents ─▶ is the last confirmation recent? ─ no ─▶ a heartbeat ─▶ is the record still PENDING?
 
 Invariants:
 - first_ts and the anchor are fixed before the first intent is written, and never change afterwards.
 - The record lists the span of each key before its intent is written, so that clean-up after a dead gateway finds all intents.
 - Every request is acknowledged before the next step.  If one is not, the transaction can only be rolled back.
+- Others abort the transaction, and remove its intents, only after SILENCE_S without a heartbeat.  So a record that is PENDING after a
+  heartbeat stays so for that long, and the transaction's reads see its writes.
 - Memory use is bounded: it keeps a limited number of spans, however much was written.
 
 Not here: the buffer (`buffer`), the commit (`commit.staged`).
 """
 
+import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 
@@ -20,7 +24,7 @@ import msgspec
 import trio
 
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import KvError, LockNotAvailable
+from dsdb.kv.errors import KeyExists, KvError, LockNotAvailable
 from dsdb.kv.intent_requests import (
     RECORD_SPANS_MAX,
     BeginTxnRequest,
@@ -33,6 +37,7 @@ from dsdb.kv.intent_requests import (
     TxnMeta,
     TxnStatus,
 )
+from dsdb.kv.lock_requests import SILENCE_S, KeepLocksRequest
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.scheduler import turn
@@ -45,7 +50,7 @@ from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
-from dsdb.txn.port_errors import lost_error, port_error
+from dsdb.txn.port_errors import error_without_effect, lost_error, port_error
 from dsdb.txn.read_spans import condense, spans_of_keys
 from dsdb.txn.sender import PatientSender, Sender
 
@@ -60,6 +65,8 @@ BEGINS_MAX = 10
 """Times that a record is requested with a fresh timestamp because the lease has moved."""
 BLOCKED_MAX = 10
 """Times that a flush or commit may meet a lock.  After the first it has the locks itself, unless it loses them."""
+TRUSTED_S = SILENCE_S / 2
+"""Time after the sending of a heartbeat in which reads need not ask for the record.  The rest allows for the drift of clocks."""
 MERGE_WAIT_S, MERGE_ROW_WAIT_S = 10.0, 20e-6
 """Longest wait of a commit for the merging of its block intents, and what each of their rows adds to it."""
 SORTED_AT_ONCE = 8_192
@@ -111,8 +118,10 @@ class FlushedWrites:
         self._heartbeats = heartbeats
         self._limits = limits
         self._has_ended = False
-        self._is_given_up = False
-        """Whether this node has begun to abort the transaction."""
+        self._is_aborted = False
+        """Whether this node has begun to abort the transaction, or has learned that another has aborted it."""
+        self._trusted_until = math.inf
+        """Nobody else can abort the transaction before this time of the node's clock.  Infinite until it has a record, and so intents."""
 
     def sender(self) -> Sender:
         """Return a sender with a full budget for one operation."""
@@ -156,9 +165,12 @@ class FlushedWrites:
                         )
                 break
             except KvError as error:
+                if isinstance(error.detail, KeyExists):
+                    await self.confirm_intents()  # the transaction may have deleted the key
                 if not isinstance(error.detail, LockNotAvailable) or tries == BLOCKED_MAX:
                     raise
             await lock_writes()
+        await self.confirm_intents()  # the transaction may have inserted a key twice
         self._counters.flushes += 1
         self.is_lost = False
 
@@ -169,11 +181,34 @@ class FlushedWrites:
         if self.is_lost or self.is_broken:
             raise TransactionRetryError("some of what the transaction wrote could not be stored")
 
-    async def check_not_aborted(self) -> None:
-        """Raise TransactionRetryError if others have aborted the transaction, whose reads may then miss its intents.  Raises KvError."""
-        if self._has_record and not self._is_given_up:
+    async def confirm_intents(self) -> None:
+        """Return only if all intents have been in place until now, so that the reads so far have seen them (rule 68).
+
+        Raises TransactionRetryError if the transaction was aborted, and other PortErrors if its record is out of reach.
+        """
+        if self._must_ask():
             async with self._record_lock:
-                await self._begin()
+                if self._must_ask():
+                    await self._renew_trust()
+        if self._is_aborted:
+            raise lost_error(TxnStatus.ABORTED)
+
+    def _must_ask(self) -> bool:
+        return self._router.clock.now() >= self._trusted_until and not (self._is_aborted or self._has_ended)
+
+    async def _renew_trust(self) -> None:
+        """Send a heartbeat, and then ask for the record.  That request waits for an abort which was decided before the heartbeat."""
+        meta, sent_at = self.meta, self._router.clock.now()
+        try:
+            # With the key, only the leaseholder of the record's range accepts the heartbeat.
+            await self.sender().send(meta.anchor, lambda desc: KeepLocksRequest(desc.range_id, (meta.attempt,), meta.anchor))
+            status = await self._ask_record()
+        except KvError as error:
+            raise error_without_effect(error) from error
+        if status is TxnStatus.PENDING:
+            self._trusted_until = sent_at + TRUSTED_S
+        else:
+            self._is_aborted = True
 
     def _check_limits(self, layers: Sequence[Layer], marks: Sequence[int]) -> None:
         if len(marks) > MARKS_MAX:
@@ -192,6 +227,7 @@ class FlushedWrites:
 
     async def _begin(self) -> None:
         """Create the record, or update its spans."""
+        sent_at = self._router.clock.now()
         status = await self._ask_record()
         for _ in range(BEGINS_MAX):
             if status is not TxnStatus.GONE or self._has_record:
@@ -202,7 +238,9 @@ class FlushedWrites:
             status = await self._ask_record()
         if status is not TxnStatus.PENDING:
             raise lost_error(status)
-        self._has_record = True
+        if not self._has_record:
+            # The creation of a record counts as a heartbeat.
+            self._has_record, self._trusted_until = True, sent_at + TRUSTED_S
 
     async def _ask_record(self) -> TxnStatus:
         meta, spans = self.meta, self.spans
@@ -304,11 +342,11 @@ class FlushedWrites:
 
     def abort_later(self) -> trio.Event:
         """Abort the transaction in the background.  Return an event that is set when others no longer take it for running."""
-        self._is_given_up = True
         is_recorded = trio.Event()
         if self._has_ended:
             is_recorded.set()
         else:
+            self._is_aborted = True
             self._cleaner.start(partial(self._abort, is_recorded))
         return is_recorded
 

@@ -86,6 +86,8 @@ class TxnLockedReads(TxnReads, eq=False):
                 await self._lock_written(list(filterfalse(found.__contains__, keys)), ask, found)
         except KvError as error:
             raise self.port_error(error) from error
+        if self._flushed is not None:
+            await self._flushed.confirm_intents()
         if wait is _SKIP:
             self.note_skipping()
         rows = list(map(found.__getitem__, keys))

@@ -8,6 +8,7 @@ Invariants:
   in the timestamp cache, and lies below an issued timestamp (rule 3).
 - A read sees all writes so far, and must end before the next flush.  A read through `reader` sees the writes before its mark, whatever is
   written or flushed meanwhile (rule 35).
+- A transaction that has flushed confirms its intents after each read, before it returns the rows (rule 68).
 - Buffered and cached rows may have references in place of any large values.  A read expands those that it wants before it returns them.
 
 Not here: `locked_reads`; what a commit checks below SERIALIZABLE (`isolation.weak_level`).
@@ -192,7 +193,10 @@ class TxnReads(TxnWrites, eq=False):
         return self._buffer.overlay(spans, mark)
 
     async def begin_read(self, spans: Sequence[Span]) -> Timestamp:
-        """Prepare a read of spans by a leaf stage, and return its timestamp.  Raises PortError."""
+        """Prepare a read of spans by a leaf stage, and return its timestamp.  Raises PortError.
+
+        The stage calls `confirm_intents` before it passes on rows, their end, or an error.
+        """
         await self._undo_flushed()
         return await self.read_timestamp()
 
@@ -208,12 +212,17 @@ class TxnReads(TxnWrites, eq=False):
         if self._sample is not None:
             self._sample_keys(self._sample, keys, expected)
         if not (self._known.rows or self._buffer.by_key) or not (found := self._recall(keys, mark, is_recorded)):
-            return await self._fetch(keys, wanted, mark, expected, is_recorded)
-        if len(found) < len(keys):
-            asked = [key for key in keys if key not in found]
-            found.update(zip(asked, await self._fetch(asked, wanted, mark, expected, is_recorded)))
-        values = [found[key] for key in keys]
-        return await self._expanded(keys, values, wanted) if may_have_references(values) else values
+            values = await self._fetch(keys, wanted, mark, expected, is_recorded)
+        else:
+            if len(found) < len(keys):
+                asked = [key for key in keys if key not in found]
+                found.update(zip(asked, await self._fetch(asked, wanted, mark, expected, is_recorded)))
+            values = [found[key] for key in keys]
+            if may_have_references(values):
+                values = await self._expanded(keys, values, wanted)
+        if self._flushed is not None:
+            await self._flushed.confirm_intents()
+        return values
 
     def _record_first_rows(self) -> None:
         rows, self._first_rows = self._first_rows, {}
@@ -442,6 +451,8 @@ class TxnReads(TxnWrites, eq=False):
             return found
         if await self._run_scans(cursors, snapshot, None if mark is None else mark.sequence, expected) != snapshot.ts:
             return await self.scan_many(scans, mark)  # another read has set or moved the timestamp during a wait
+        if self._flushed is not None:
+            await self._flushed.confirm_intents()
         self._record_scans(cursors, snapshot, expected)
         for cursor in cursors:
             # Only buffered and prefetched rows may lack wanted large values.

@@ -174,7 +174,7 @@ class KvTransaction(TxnLockedReads, eq=False):
             layers = self._buffer.layers(marks)
             if self._flushed is None:
                 self._flushed = await self._new_flushed_writes(next(iter(layers[0].writes)), snapshot)
-                self._own_locks().has_intents = True
+                self._own_locks().confirm_intents = self._flushed.confirm_intents
             await self._flushed.flush(layers, marks, ts, partial(self.lock_writes, timeout_s), is_checked=weak is not None)
         except KvError as error:
             raise self.port_error(error) from error
@@ -209,7 +209,7 @@ class KvTransaction(TxnLockedReads, eq=False):
         ts = snapshot.ts or await self._take_timestamp(snapshot)
         if self._flushed is None:
             self._flushed = await self._new_flushed_writes(first_key, snapshot)
-            self._own_locks().has_intents = True
+            self._own_locks().confirm_intents = self._flushed.confirm_intents
         await self._flushed.register_span(span := Span(first_key, key_after(last_key)))
         self._known.clear()
         mark = max([self._latest_savepoint, *[mark.sequence for mark in self._buffer.marks]])
@@ -231,13 +231,11 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def check_locks(self, savepoint: int | None) -> None:
         """Make the commit's checks of locked rows now; see `dsdb.sql.ports.transactions.Transaction.check_locks`."""
-        try:
-            if self._flushed is not None:
-                await self._flushed.check_not_aborted()
-            if self._weak is not None and (checks := self._weak.checks.of_keys_before(savepoint)):
+        if self._weak is not None and (checks := self._weak.checks.of_keys_before(savepoint)):
+            try:
                 await validation.refresh(self._sender, self.attempt, checks, await self._sender.fresh())
-        except KvError as error:
-            raise self.port_error(error) from error
+            except KvError as error:
+                raise self.port_error(error) from error
 
     async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         """Commit; see `dsdb.sql.ports.transactions.Transaction.commit`.

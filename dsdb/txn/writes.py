@@ -228,6 +228,11 @@ class TxnWrites(msgspec.Struct, eq=False):
         """The transaction has written intents, so it must be committed or rolled back."""
         return self._flushed is not None
 
+    async def confirm_intents(self) -> None:
+        """Raise TransactionRetryError if the reads so far may have missed flushed writes (rule 68).  Raises other PortErrors too."""
+        if self._flushed is not None:
+            await self._flushed.confirm_intents()
+
     async def _undo_flushed(self) -> None:
         """Overwrite flushed writes that were rolled back.  Raises PortError."""
         if self._undo_to is None or self._flushed is None:

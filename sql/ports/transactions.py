@@ -203,8 +203,7 @@ class Transaction(Protocol):
     async def check_locks(self, savepoint: int | None) -> None:
         """Below SERIALIZABLE, raise TransactionRetryError if a row has changed that was locked before a savepoint, or without one at all.
 
-        That happens only if the lock was lost, and the commit would fail too.  At any level, raise it if the transaction was aborted and
-        has lost its flushed writes.  Raises PortError.
+        That happens only if the lock was lost, and the commit would fail too.  Raises PortError.
         """
 
     async def advance(self) -> None:

@@ -8,7 +8,7 @@ right total, so a wrong one means a torn read, a lost update, or a transfer that
     wrong-balance     an account is missing, or is not a number
 
 Invariants:
-- Only reads of acknowledged transactions count, up to their own first write of the account.
+- Reads of acknowledged and of refused transactions count, up to their own first write of the account.
 - If a transaction read only some accounts, their total is not checked.
 """
 
@@ -19,7 +19,8 @@ from tests.checkers.history import Anomaly, BadHistoryError, History, Key, Outco
 
 def check(history: History, accounts: Sequence[Key], total: int, *, may_be_negative: bool = False) -> list[Anomaly]:
     """Return the anomalies.  Raises BadHistoryError for anything but reads and writes of these accounts."""
-    return [each for txn in history.with_outcome(Outcome.OK) for each in _check_txn(txn, set(accounts), total, may_be_negative)]
+    ended = [txn for txn in history.txns if txn.outcome is not Outcome.INFO]
+    return [each for txn in ended for each in _check_txn(txn, set(accounts), total, may_be_negative)]
 
 
 def _check_txn(txn: Txn, accounts: set[Key], total: int, may_be_negative: bool) -> Iterator[Anomaly]:

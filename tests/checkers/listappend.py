@@ -26,7 +26,8 @@ Transactions may have different levels (Adya's "mixed serialization graph").  A 
 Invariants:
 - Sound: a history that a strictly serializable system can produce has no anomaly.  Not complete: of versions that nobody read, nothing is
   known, so a workload reads what it writes, and reads all lists at its end.
-- Reads of refused transactions say nothing, as nobody was told to rely on them.
+- Clients act on the reads of refused transactions too.  These must show their own appends, and versions that have existed.  They close no
+  cycles.
 - A transaction of unknown outcome counts as committed once somebody has read its append; its reads then count too.  A recorder leaves out
   reads of which it is not sure that they are of the attempt that was committed.
 
@@ -75,6 +76,7 @@ class _Check:
         for txn in history.txns:
             self._index(txn)
         self.committed = took_effect(history, self.writers, _elements)
+        self.refused = list(history.with_outcome(Outcome.FAIL))
         self.place = {txn.number: place for place, txn in enumerate(self.committed)}
         self.reads: dict[Key, dict[Values, list[int]]] = defaultdict(dict)  # list and version → its readers, not counting own appends
         self.updates: dict[Key, dict[Values, list[int]]] = defaultdict(dict)  # the readers that then appended to the list
@@ -95,6 +97,8 @@ class _Check:
                 self._check_lost(key)
                 self._check_stale(key, order)
             self._depend(key, tuple(dict.fromkeys(order)))
+        for txn in self.refused:
+            self._check_refused(txn)
         cycles = self.dependencies.anomalies(process=process, realtime=realtime)
         if not cycles and self.with_snapshots is not None:
             cycles = self.with_snapshots.anomalies(process=process, realtime=realtime, allows_skew=True)
@@ -124,7 +128,28 @@ class _Check:
                 raise BadHistoryError(f"{describe(op)!r} is not of a list, in {txn}")
 
     def _replay(self, place: int, txn: Txn) -> None:
-        """Check that a transaction sees its own appends, and record its reads of others."""
+        """Record a committed transaction's reads of others, and the versions to which it has appended."""
+        for key, version, is_update in self._versions_read(txn):
+            (self.updates if is_update else self.reads)[key].setdefault(version, []).append(place)
+            if not is_update and txn.outcome is Outcome.OK:
+                self.last_read[key] = max(self.last_read.get(key, txn.invoked), txn.invoked)
+
+    def _check_refused(self, txn: Txn) -> None:
+        """Check that a refused transaction has read only versions that fit those of the committed ones."""
+        for key, version, is_update in self._versions_read(txn):
+            order = max(self.reads.get(key, ()), key=len, default=())
+            if is_update or order[: len(version)] == version:
+                continue
+            writers = [self.writers.get((key, value)) for value in version]
+            if None in writers:
+                self._note("garbage-read", f"{key} was read as {list(version)}, with a value that nobody appended", txn)
+            elif any(writer is not None and writer.outcome is Outcome.FAIL for writer in writers):
+                self._note("G1a", f"{key} was read as {list(version)}, with a value whose append was refused", txn)
+            elif version[: len(order)] != order:
+                self._note("incompatible-order", f"{key} was read as {list(version)} and as {list(order)}", txn, self._reader(key, order))
+
+    def _versions_read(self, txn: Txn) -> Iterator[tuple[Key, Values, bool]]:
+        """Check that a transaction sees its own appends.  Yield each version of others that it reads, and again with True if it appends."""
         own: dict[Key, Values] = {}  # its own appends
         seen: dict[Key, Values] = {}  # its reads of other transactions
         updated: set[Key] = set()
@@ -135,7 +160,7 @@ class _Check:
                 own[op.key] = (*own.get(op.key, ()), op.value)
                 if op.key in seen and op.key not in updated and not may_grow:
                     updated.add(op.key)
-                    self.updates[op.key].setdefault(seen[op.key], []).append(place)
+                    yield op.key, seen[op.key], True
             elif isinstance(op, ReadList):
                 key, mine = op.key, own.get(op.key, ())
                 others = op.values[: max(len(op.values) - len(mine), 0)]
@@ -148,12 +173,10 @@ class _Check:
                     self._note("internal", f"{describe(op)}, with what it appends itself only later", txn)
                 elif key not in seen:
                     seen[key] = others
-                    self.reads[key].setdefault(others, []).append(place)
+                    yield key, others, False
                     if mine:
                         updated.add(key)
-                        self.updates[key].setdefault(others, []).append(place)
-                    if txn.outcome is Outcome.OK:
-                        self.last_read[key] = max(self.last_read.get(key, txn.invoked), txn.invoked)
+                        yield key, others, True
 
     # ---- Lists ----
 

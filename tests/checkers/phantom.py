@@ -16,7 +16,7 @@ directly, where lists and registers can only show those of items.
 
 Invariants:
 - All versions are known, so the check is exact: a history without anomalies is strictly serializable.
-- Reads of transactions with unknown outcomes count as in `listappend`.
+- Reads of transactions with unknown outcomes count as in `listappend`.  Those of refused ones are checked, but close no cycles.
 
 For speed, edges that real time implies are added only to explain an anomaly, so the cost of a scan depends on the rows that it returned.
 """
@@ -69,6 +69,7 @@ class Rows:
                 elif not isinstance(op, RowRead):
                     raise BadHistoryError(f"{describe(op)!r} is not of rows, in {txn}")
         self.committed = took_effect(history, self.writers, _keys)
+        self._refused = list(history.with_outcome(Outcome.FAIL))
         self._place = {txn.number: place for place, txn in enumerate(self.committed)}
         self._sorted = sorted(self.inserts, key=lambda key: (isinstance(key, str), key))
         self._ordered = [(isinstance(key, str), key) for key in self._sorted]
@@ -102,12 +103,14 @@ class Rows:
     # ---- Within transactions ----
 
     def internal(self) -> list[Anomaly]:
-        """Check that the reads of each acknowledged transaction agree with each other and with their spans."""
-        return [each for txn in self.committed for each in self._check_txn(txn)]
+        """Check that the reads of each committed or refused transaction agree with each other and with their spans."""
+        return [each for txn in (*self.committed, *self._refused) for each in self._check_txn(txn)]
 
     def _check_txn(self, txn: Txn) -> Iterator[Anomaly]:
         own: set[Key] = set()
-        everything_own = {op.key for op in txn.ops if isinstance(op, Insert)}
+        # A refused transaction may have inserted the key of another's row.
+        everything_own = {op.key for op in txn.ops if isinstance(op, Insert) and self.writers[op.key] is txn}
+        shared = {op.key for op in txn.ops if isinstance(op, Insert)} - everything_own
         reads: list[tuple[set[Key], set[Key]]] = []  # covered and returned rows, without its own inserts
         for op in txn.ops:
             if isinstance(op, Insert):
@@ -120,7 +123,8 @@ class Rows:
             wrong = sorted((covered & own) - given, key=str) + sorted(given & (everything_own - own), key=str)
             if wrong:
                 yield anomaly("internal", f"{describe(op)}, which is wrong in its own rows {wrong}", txn)
-            covered, given = covered - everything_own, (given & covered) - everything_own
+            covered -= everything_own | shared
+            given &= covered
             for covered_before, given_before in reads:
                 changed = sorted((given ^ given_before) & covered & covered_before, key=str)
                 if changed:
@@ -137,7 +141,7 @@ class Rows:
             else:
                 yield anomaly("garbage-read", f"{describe(op)}, with row {key!r}, which nobody inserted", txn)
         for key in keys:
-            if key in self.writers and self.writers[key].outcome is Outcome.FAIL:
+            if key in self.writers and self.writers[key].outcome is Outcome.FAIL and Insert(key, self.inserts[key].group) not in txn.ops:
                 yield anomaly("G1a", f"row {key!r} was read, whose insert was refused", txn, self.writers[key])
 
     # ---- Between transactions ----

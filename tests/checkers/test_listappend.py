@@ -54,6 +54,21 @@ CASES: dict[str, tuple[list[Txn], list[str], list[Txn]]] = {
         ["G1a"],
         [txn(1, a("x", 1), outcome=INFO), txn(2, r("x", 1))],
     ),
+    "a refused transaction misses its own append": (
+        [txn(1, a("x", 1), r("x"), outcome=FAIL)],
+        ["internal"],
+        [txn(1, a("x", 1), r("x", 1), outcome=FAIL)],
+    ),
+    "a refused transaction reads a refused append": (
+        [txn(1, a("x", 1), outcome=FAIL), txn(2, r("x", 1), outcome=FAIL)],
+        ["G1a"],
+        [txn(1, a("x", 1)), txn(2, r("x", 1), outcome=FAIL)],
+    ),
+    "a refused transaction reads a list that never existed": (
+        [txn(1, a("x", 1)), txn(2, a("x", 2)), txn(3, r("x", 1, 2)), txn(4, r("x", 2), outcome=FAIL)],
+        ["incompatible-order"],
+        [txn(1, a("x", 1)), txn(2, a("x", 2)), txn(3, r("x", 1, 2)), txn(4, r("x", 1), outcome=FAIL)],
+    ),
     "a dirty update": (
         [txn(1, a("x", 1), outcome=FAIL), txn(2, a("x", 2)), txn(3, r("x", 1, 2))],
         ["G1a", "dirty-update"],

@@ -85,6 +85,7 @@ PHANTOMS: dict[str, Case] = {
         [txn(1, i(1)), txn(2, i(2)), txn(3, scan(1)), txn(4, scan(1, 2))],
     ),
     "a row of a refused insert": ([txn(1, i(1), outcome=FAIL), txn(2, scan(1))], ["G1a"], [txn(1, i(1), outcome=INFO), txn(2, scan(1))]),
+    "a refused transaction misses its row": ([txn(1, i(1), scan(), outcome=FAIL)], ["internal"], [txn(1, i(1), scan(1), outcome=FAIL)]),
     "a row that nobody inserted": ([txn(1, scan(7))], ["garbage-read"], [txn(1, scan(7)), txn(2, i(7))]),
     "a row twice": ([txn(1, i(1)), txn(2, scan(1, 1))], ["duplicate-row"], [txn(1, i(1)), txn(2, scan(1), scan(1))]),
     "a row outside the span": (

@@ -52,7 +52,7 @@ BANK: dict[str, Case] = {
     ),
     "an account is overdrawn": ([txn(1, *reads(a=-1, b=11))], ["negative-balance"], [txn(1, *reads(a=0, b=10))]),
     "an account is missing": ([txn(1, *reads(a=None, b=10))], ["wrong-balance"], [txn(1, *reads(a=3))]),
-    "only what was acknowledged counts": ([txn(1, *reads(a=1, b=1))], ["wrong-total"], [txn(1, *reads(a=1, b=1), outcome=FAIL)]),
+    "a refused reader counts": ([txn(1, *reads(a=1, b=1), outcome=FAIL)], ["wrong-total"], [txn(1, *reads(a=1, b=1), outcome=INFO)]),
 }
 FORKS: dict[str, Case] = {
     "two readers disagree": (

@@ -98,6 +98,15 @@ class Flushing(BlockWriting):
             return self.ask(key, Range.resolve, attempt.id, key, None)
         return self.prewrite(attempt, key, ts, value, seq)
 
+    def confirm_intents(self, attempt: Attempt) -> bool:
+        """Tell whether nobody has aborted an attempt.  It takes one step here: the product asks, and trusts the answer for a while."""
+        if attempt.anchor is None or "flush_confirmed" in self.off:
+            return True
+        home = self.world.at[attempt.anchor]
+        if (record := home.records.get(attempt.id)) is not None:
+            return record.status != "ABORTED"
+        return attempt.id not in home.tombs and not home.before_lease(attempt.first_ts)
+
     def commit_flushed(self, attempt: Attempt) -> Steps:
         """Commit in two rounds.  Returns committed, refused or unknown."""
         ts = attempt.read_ts

@@ -106,7 +106,7 @@ class Gateway(Flushing):
         todo = [k for k in keys if k not in writes or laid.get(k, 0) == writes[k][1] or (op == "a" and laid.get(k, 0) > writes[k][1])]
         while todo:
             values = yield from self.read(attempt, self.together(todo), op == "u", mark)
-            if values is None:
+            if values is None or not self.confirm_intents(attempt):
                 return False
             for k, value in values.items():
                 if k in writes:

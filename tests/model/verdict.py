@@ -72,6 +72,8 @@ def effect(client: Client, applied: Applied) -> Committed | str | None:
     done = [attempt for attempt in client.attempts if attempt.id in applied]
     if len(done) > 1:
         return "twice"
+    if any(attempt.misread for attempt in client.attempts):
+        return "own"
     if done:
         attempt = done[0]
         if client.told == "aborted" or (client.told == "committed" and client.attempt is not attempt):
@@ -79,8 +81,6 @@ def effect(client: Client, applied: Applied) -> Committed | str | None:
         stamps = {ts for ts, _ in applied[attempt.id].values()}
         if {k: value for k, (_, value) in applied[attempt.id].items()} != attempt.writes or len(stamps) != 1:
             return "lost"
-        if attempt.misread:
-            return "own"
         if client.told == "committed" and attempt.commit_ts not in stamps:
             return "lost"
         ts = stamps.pop()

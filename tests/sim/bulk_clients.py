@@ -4,7 +4,7 @@ A transaction adds an amount to some neighbouring slots of a table, and notes th
 delete the rows whose amount is 0.  Limits are so low that a few rows count as many.
 
 Invariants:
-- In every state that a transaction reads, each slot has the sum of the log.  A slot of `bins` has exactly one row.
+- In every state that a transaction reads, even if it fails, each slot has the sum of the log.  A slot of `bins` has exactly one row.
 - An acknowledged transaction is in the log, and a failed one is not.
 - Rows of `bins` have two large values: one never changes, and the other follows the amount.
 - Indexes match their tables.
@@ -105,14 +105,12 @@ class BulkClients:
             try:
                 for text in (f"BEGIN ISOLATION LEVEL {level}", *texts):
                     await session.run(text)
-                state = await _read(session) if reads_its_writes else None
+                if reads_its_writes:
+                    _check(*await _read(session))
                 await trio.sleep(pause_s)
                 await session.run("COMMIT")
             finally:
                 await session.end()
-            # Only now, because a transaction that others have aborted may miss its own writes.
-            if state is not None:
-                _check(*state)
 
         try:
             await self._on_some_host(transact, None, "; ".join(texts))

@@ -275,8 +275,6 @@ class IngestClients(Clients):
         elif end == "twice":
             txn.insert(key, encode(self._value(record) + 1))
             await txn.flush()
-            # Another transaction may have aborted this one and removed its blocks.  Then the commit must fail.
-            await txn.commit()
             raise Violation(f"key {key.hex()} was inserted twice by one transaction")
 
     async def _peek(self, node: SimNode, client: int, area: int) -> None:

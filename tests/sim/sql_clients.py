@@ -105,7 +105,7 @@ class Session:
     def __init__(self, node: Node, *, statement_s: float = STATEMENT_S) -> None:
         assert node.parts is not None
         self._statement_s = statement_s
-        self._executor = node.parts.executor
+        self.executor = node.parts.executor
         self.state = SessionState()
         self.state.change_setting("lock_timeout", LOCK_TIMEOUT)
 
@@ -116,10 +116,10 @@ class Session:
 
     async def run(self, text: str, *values: int | str, names: list[str] | None = None) -> list[tuple[Any, ...]]:
         """Run a statement.  Return its rows.  names: receives the names of the columns."""
-        (statement,) = self._executor.prepare(text)
+        (statement,) = self.executor.prepare(text)
         parameters = [Parameter(INT if isinstance(value, int) else TEXT, value) for value in values]
         began = trio.current_time()
-        result = await self._executor.run(self.state, statement, parameters)
+        result = await self.executor.run(self.state, statement, parameters)
         if trio.current_time() - began > self._statement_s:
             raise Violation(f"{text!r} took {trio.current_time() - began:.1f} s")
         if names is not None:
@@ -130,7 +130,7 @@ class Session:
 
     async def end(self) -> None:
         """Close the session, as a closed connection does."""
-        await self._executor.end(self.state)
+        await self.executor.end(self.state)
 
 
 Body = Callable[[Session, Pending], Awaitable[None]]

@@ -8,6 +8,7 @@ from tests.sim import (
     advisory_mutants,
     change_mutants,
     dead_span_mutants,
+    doomed_mutants,
     elastic_mutants,
     exclusion_mutants,
     fold_mutants,
@@ -31,6 +32,7 @@ from tests.sim import (
 PLANTED = (
     *protocol_mutants.MUTANTS,
     *advisory_mutants.MUTANTS,
+    *doomed_mutants.MUTANTS,
     *elastic_mutants.MUTANTS,
     *exclusion_mutants.MUTANTS,
     *fold_mutants.MUTANTS,

@@ -9,7 +9,6 @@ import pytest
 import trio
 
 from dsdb.kv.errors import KvError
-from dsdb.kv.intent_requests import EndTxnRequest
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.node.parts import NodeParts
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
@@ -331,20 +330,6 @@ def test_a_gateway_that_dies_leaves_nothing() -> None:
         await cluster.is_clean(60)
         assert await cluster.rows() == {}
         assert sum(cluster.of(host).txn_counters.abandoned for host in cluster.hosts if host.is_up) >= 1
-
-    on_nodes(body)
-
-
-def test_an_aborted_transaction_finds_that_out_before_it_reports_a_violation() -> None:
-    async def body(cluster: Cluster) -> None:
-        txn = cluster.begin(1)
-        await write(txn, ROWS, b"1")
-        await txn.flush()
-        await txn.check_locks(None)
-        meta = txn._flushed.meta
-        await txn._flushed.sender().send(meta.anchor, lambda desc: EndTxnRequest(desc.range_id, meta, None))
-        with pytest.raises(TransactionRetryError, match="aborted this one"):
-            await txn.check_locks(None)
 
     on_nodes(body)
 

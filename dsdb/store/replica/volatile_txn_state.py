@@ -124,7 +124,7 @@ class VolatileTxnState:
         return began is not None and now - began < duration_s
 
     def forget_gateway(self, attempt: AttemptId) -> None:
-        """Forget the heartbeats of an attempt whose record is removed."""
+        """Forget the heartbeats of an attempt whose record is removed, or has gone to another range."""
         self._heard_at.pop(attempt, None)
         self._committing.pop(attempt, None)
 

@@ -23,7 +23,7 @@ Invariants:
 import logging
 import math
 from bisect import bisect_left
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Container, Mapping, Sequence
 from functools import partial
 from itertools import filterfalse, islice, takewhile
 
@@ -256,8 +256,8 @@ class TxnLocks(msgspec.Struct, eq=False):
     """Releases that may be under way.  One that arrived after a new lock would undo it."""
     _strong: set[bytes] = set()
     """The noted keys on which it may have a lock above KEY SHARE."""
-    has_intents: bool = False
-    """The attempt has written intents, for which others may wait as for locks (rule 30)."""
+    confirm_intents: Callable[[], Awaitable[None]] | None = None
+    """Set once the attempt has written intents, for which others may wait as for locks (rule 30).  See `FlushedWrites`."""
     granted: dict[bytes, int] = {}
     """The strengths of some keys that it has locked, and not released since."""
     _is_contended: bool = False
@@ -266,7 +266,7 @@ class TxnLocks(msgspec.Struct, eq=False):
     @property
     def holds_any(self) -> bool:
         """Other transactions may be waiting for this one."""
-        return bool(self._noted) or self.has_intents
+        return bool(self._noted) or self.confirm_intents is not None
 
     def note_granted(self, keys: Sequence[bytes], strength: int) -> None:
         """Remember locks, so that another read of their rows needs no request."""
@@ -535,6 +535,8 @@ class TxnLocks(msgspec.Struct, eq=False):
             except KvError as error:
                 if not isinstance(error.detail, LockNotAvailable):
                     raise
+                if self.confirm_intents is not None:
+                    await self.confirm_intents()  # else the row may be one that the attempt has written, and lost (rule 68)
                 if error.detail.is_deadlock:
                     raise DeadlockError("it waited for a lock of a transaction that waited for this one", error.detail.key) from error
                 is_waiting, left_s, first = request.wait is LockWait.WAIT, left_s - WAIT_S, None
