@@ -23,7 +23,7 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import TableFile
 from dsdb.backup.threads import run_at_low_priority
 from dsdb.files.client_columns import for_clients
-from dsdb.files.row_files import parquet_batch_rows
+from dsdb.files.typed_files import parquet_batch_rows
 from dsdb.files.writing import ParquetFileWriter
 from dsdb.protocol.messages import Column
 from dsdb.sql.errors import DataCorruptedError

@@ -187,7 +187,8 @@ def _create(connection: "Connection", table: str, files: tuple[str, ...], given:
     key = tuple(primary_key.split(",")) if primary_key else ()
     with counted(f"Importing {table}") as progress:
         options = reading_options(found[0], given)
-        reader = GuessedSource(found, options) if options.format in TEXT_FORMATS else reader_of(found, options)
+        warnings: list[str] = []
+        reader = GuessedSource(found, options) if options.format in TEXT_FORMATS else reader_of(found, options, warnings=warnings)
         *place, name = _name_parts(table)
         rows = ingest(
             connection,
@@ -199,6 +200,8 @@ def _create(connection: "Connection", table: str, files: tuple[str, ...], given:
             primary_key=key,
             progress=progress,
         )
+    for warning in warnings:
+        click.echo(f"WARNING: {warning}", err=True)
     click.echo(f"{table}: {rows} rows imported")
 
 

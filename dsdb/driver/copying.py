@@ -37,6 +37,7 @@ from dsdb.storage.errors import full_disk_reason
 with deferrable_imports():
     from dsdb.driver.resumable_import import ResumableImport, committing
     from dsdb.files.client_columns import for_clients, given_type, spooled_for_scales
+    from dsdb.files.column_matching import united
     from dsdb.files.containers import content_of, files_in, format_in, unpacked
     from dsdb.files.locations import Location, located, unreachable
     from dsdb.files.pipes import sink_of, spool, stdin_options
@@ -283,9 +284,9 @@ def copy_in(
     try:
         source: TextSource | TypedSource
         if is_text:
-            source = _text_source(files, options, columns, known, table, rejects)
+            source = _text_source(files, options, columns, known, table, rejects, is_upsert=is_upsert)
         else:
-            source = TypedSource(files, options, columns, known, table, skipped=skipped)
+            source = TypedSource(files, options, columns, known, table, skipped=skipped, is_upsert=is_upsert)
         text = copy_text(table, [name for name, _ in source.columns], is_upsert=is_upsert) + where
         try:
             with explaining_old_nodes(is_upsert=is_upsert):
@@ -342,11 +343,12 @@ def _text_source(
     known: Sequence[WantedColumn],
     table: str,
     rejects: Rejects | None,
+    *,
+    is_upsert: bool,
 ) -> TextSource:
     """Return a source with the rows of text files, for the table's columns that the files have.  Raises ProgrammingError, DataError."""
     keys: tuple[str, ...] = ()
     names: Sequence[str] = columns
-    where = files[0].name
     if options.format == "jsonl":
         # A row with other keys is a bad row.
         keys = keys_in(files, options)
@@ -354,16 +356,29 @@ def _text_source(
     elif columns:
         found = columns
     elif options.header:
-        first = TextFile(files[0], options, known=[column.name for column in known])
-        found, where = first.names, f"{files[0].name}, line {first.header_line},"
-        found = (options.ignores_extra and known_names(found, known)) or found
+        found = _names_in_headers(files, options, known, table)
     else:
         found = names = [column.name for column in known]
-    wanted = check_names(found or [column.name for column in known], known, where, table)
+    wanted = check_names(found or [column.name for column in known], known, files[0].name, table)
     if not columns and options.header:
-        folder_columns = {name.lower() for name, _ in files[0].folders}
+        folder_columns = {name.lower() for file in files for name, _ in file.folders}
         wanted += [column for column in known if column.name.lower() in folder_columns and column not in wanted]
-    return TextSource(files, options, wanted, rejects, names=names, keys=keys)
+    return TextSource(files, options, wanted, rejects, names=names, keys=keys, is_upsert=is_upsert)
+
+
+def _names_in_headers(files: Sequence[Location], options: FileOptions, known: Sequence[WantedColumn], table: str) -> list[str]:
+    """Return the columns of text files that go into a table.  Raises ProgrammingError, DataError."""
+    found: list[str] = []
+    for file in files:
+        opened = TextFile(file, options, known=[column.name for column in known])
+        names = (options.ignores_extra and known_names(opened.names, known)) or opened.names
+        if not found:
+            check_names(names, known, f"{file.name}, line {opened.header_line},", table)
+        # Any other column of a later file is reported when its rows are read.
+        found = united(found, file.name, known_names(names, known))
+        if len(found) == len(known):
+            break
+    return found
 
 
 class TypedSource(TableSource):
@@ -378,12 +393,15 @@ class TypedSource(TableSource):
         table: str,
         *,
         skipped: int = 0,
+        is_upsert: bool = False,
     ) -> None:
         """Open the files.  skipped: number of rows to leave out at the beginning."""
         folders = () if columns else [column.name for column in known]
         only = [name.lower() for name in folders] if options.ignores_extra and not columns else None
-        reader = reader_of(files, options, columns=only, skipped=skipped, folders=folders)
+        warnings: list[str] = []
+        reader = reader_of(files, options, columns=only, skipped=skipped, folders=folders, warnings=warnings, is_upsert=is_upsert)
         super().__init__(reader, what=files[0].name if len(files) == 1 else "the files")
+        self.warnings += warnings
         names = [name for name, _ in self.columns]
         wanted = check_names(columns or names, known, self.what, table)
         if len(wanted) != len(names):

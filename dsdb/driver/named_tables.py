@@ -123,16 +123,21 @@ def _file_source(
 ) -> Source:
     files, what = files_in(path), public_name(path)
     options = reading_options(files[0], given)
+    rows = read.rows_max if read.is_in_query else None
     if options.format in TEXT_FORMATS:
-        rows = read.rows_max
-        sample = max(rows, SAMPLE_ROWS) if rows is not None and read.is_in_query and _are_large(files) else None
+        sample = max(rows, SAMPLE_ROWS) if rows is not None and _are_large(files) else None
         return inferred_source(files, options, columns, rows_min=sample, progress=partial(progress, f"Finding the types of {what}"))
     conditions = conditions_on(read, parameters)
-    # A condition may leave nothing to send for a long time.
-    source: TableSource = TableSource(
-        reader_of(files, options, columns=columns, conditions=conditions, on_batch=lambda: progress(f"Reading {what}", source.rows_sent)),
-        what=what,
-    )
+    source: TableSource | None = None
+    warnings: list[str] = []
+
+    def on_batch() -> None:
+        # Many schemas, or a condition, may leave nothing to send for a long time.
+        progress(f"Reading {what}", 0 if source is None else source.rows_sent)
+
+    reader = reader_of(files, options, columns=columns, conditions=conditions, on_batch=on_batch, warnings=warnings, rows_max=rows)
+    source = TableSource(reader, what=what)
+    source.warnings += warnings
     return source
 
 

@@ -128,6 +128,14 @@ def seekable(file: Location) -> Any:
         return pa.BufferReader(mmap.mmap(copy.fileno(), 0, access=mmap.ACCESS_READ) if copy.tell() else b"")
 
 
+def refuse_empty(file: Location, file_format: str) -> None:
+    """Raise DataError if a file of a binary format has no bytes."""
+    with contextlib.suppress(OSError):
+        if not content_of(file).read(1):
+            hint = "Its writer may have failed.  Write it again, or remove it."
+            raise DataError(f"{file.name} cannot be read as {file_format}: it is empty", sqlstate="22000", hint=hint)
+
+
 def _archive(file: Location) -> zipfile.ZipFile:
     try:
         return zipfile.ZipFile(seekable(file))

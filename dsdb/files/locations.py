@@ -39,6 +39,11 @@ _NO_ESCAPE = re.compile(r"%(?![0-9a-f]{2})", re.IGNORECASE)
 _WILDCARD = re.compile(r"[*?\[]")
 _STORES = frozenset({"s3", "gs", "gcs"})
 _HIVE_NULL = "__HIVE_DEFAULT_PARTITION__"
+_NO_DATA = re.compile(
+    r"(?:^|/)(?:_temporary|_spark_metadata|\.(?:spark|hive)-staging[^/]*)/"
+    r"|(?:^|/)(?:_SUCCESS|_metadata|_common_metadata|_(?:started|committed)_\d+|\.[^/]*\.crc|\._[^/]*|\.DS_Store)$"
+)
+"""The folders in which Spark and Hive keep uncommitted rows and logs, and the files that they and macOS put beside data."""
 _GS_PATIENCE = "retry_limit_seconds=30"
 """Limit for retries.  The default of Google's library is a quarter of an hour."""
 
@@ -235,6 +240,8 @@ def files_of(name: str) -> list[Location]:
             paths = [info.path for info in infos if not info.base_name.startswith((".", "_"))]
     except OSError as error:
         raise unreachable(where.name, error) from None
+    # A pattern that matches nothing else asks for such files.
+    paths = [path for path in paths if not _NO_DATA.search(path.removeprefix(above))] or (paths if is_pattern else [])
     if not paths:
         raise OperationalError(f"{where.name}: there are no files", sqlstate="58P01")
     prefix = where.name[: len(where.name) - len(where.path)] if where.name.endswith(where.path) else ""

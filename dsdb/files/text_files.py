@@ -116,6 +116,8 @@ class TextFile:
         if not self.names:
             return
         read = self.names if wanted is None else [name for name in self.names if name in wanted]
+        # A column carries the row count.
+        read = read or self.names[:1]
         for piece in self._rows.pieces((*read, *self._unnamed)):
             for key, name in self._unnamed.items():
                 column = piece.columns.pop(key)

@@ -11,11 +11,11 @@ Invariants:
 
 import csv
 import io
-import itertools
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from dsdb.errors import DataError, ProgrammingError
+from dsdb.files.column_matching import MissingColumns, matched, united
 from dsdb.files.local_formats import dates, grouped, numbers
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
 _REJECT_HINT = "Correct it, or leave such rows out: REJECT 'rejected.csv' (dsdb import --reject-file rejected.csv)."
 _HEADER_HINT = "This line seems to have the names of the columns: add HEADER, as in (FORMAT csv, HEADER)."
-_GUESS_PIECES = 1
 
 
 class BadRow(NamedTuple):
@@ -87,11 +86,12 @@ class TextSource:
         names: Sequence[str] = (),
         keys: Sequence[str] = (),
         has_others: bool = False,
+        is_upsert: bool = False,
     ) -> None:
         """Prepare to read files.
 
         names: names of the files' columns, if they have no header.  keys: all keys of the JSON objects.  has_others: the files may have
-        other columns.
+        other columns.  is_upsert: as in `MissingColumns`.
         """
         self.what = files[0].name if len(files) == 1 else "the files"
         self.rows_sent = 0
@@ -106,6 +106,7 @@ class TextSource:
         self._names = names
         self._keys = keys
         self._has_others = has_others or options.ignores_extra
+        self._missing = MissingColumns(self.warnings, is_upsert=is_upsert)
         self._empty_rows = self._first_empty_line = 0
         """The rows of the current file that were left out because they have no values, and the line of the first."""
         # For `place_of`: the number of rows before each file.
@@ -155,7 +156,7 @@ class TextSource:
         left, names = {column.name: Spellings(column, options) for column in mixed}, [name for name, _ in self.columns]
         for file in self._files:
             for piece in TextFile(file, options, known=names).pieces(names) if left else ():
-                for name in list(left):
+                for name in [name for name in left if name in piece.columns]:
                     if (doubt := left[name].warning(piece)) is not None:
                         self.warnings.append(f"{file.name}, {doubt}")
                         del left[name]
@@ -189,12 +190,13 @@ class TextSource:
             bad = dict(piece.faults)
             arrays = []
             for column in self._wanted:
-                converted, found = self.parse_column(piece.columns[names[column.name]], column)
+                texts = piece.columns[names[column.name]] if column.name in names else pa.nulls(piece.rows, pa.binary())
+                converted, found = self.parse_column(texts, column)
                 arrays.append(converted)
                 for at, fault in found:
                     bad.setdefault(at, fault)
                 if piece.may_group and column.type.is_numeric and not column.type.is_integer:
-                    bad = _ambiguous_numbers(piece.columns[names[column.name]], column.name) | bad
+                    bad = _ambiguous_numbers(texts, column.name) | bad
             batch = pa.RecordBatch.from_arrays(arrays, [name for name, _ in self.columns])
             kept = None
             if bad or piece.ragged:
@@ -216,7 +218,7 @@ class TextSource:
         return parse_column(array, column, self._options)
 
     def _names_in(self, opened: TextFile) -> dict[str, str] | None:
-        """Return the file's name of each wanted column; None if the file is empty.  Raises DataError."""
+        """Return the file's name of each wanted column that it has; None if the file is empty.  Raises DataError."""
         if self._options.format == "jsonl":
             # A key that no object has is NULL in all rows.
             keys = {key.lower(): key for key in self._keys}
@@ -226,15 +228,14 @@ class TextSource:
         if not names:
             return None
         names = (*names, *(name for name, _ in opened.file.folders if name not in names))
-        folded = {name.lower(): name for name in names}
-        found = {name: name if name in names else folded.get(name.lower()) for name, _ in self.columns}
-        known = {name: there for name, there in found.items() if there is not None}
-        others = set() if self._has_others else set(opened.names) - set(known.values())
-        if len(known) < len(found) or others:
-            expected = ", ".join(found)
-            raise DataError(
-                f"{opened.file.name}, line {opened.header_line}: the header is {', '.join(names)}, and not {expected}", sqlstate="22P04"
-            )
+        wanted = [name for name, _ in self.columns]
+        known = matched(wanted, names)
+        if not self._has_others and not set(known.values()).issuperset(opened.names):
+            what = f"the header is {', '.join(names)}, and not {', '.join(wanted)}"
+            raise DataError(f"{opened.file.name}, line {opened.header_line}: {what}", sqlstate="22P04")
+        for name in wanted:
+            if name not in known:
+                self._missing.report(opened.file.name, name)
         return known
 
     def _reject_bad_rows(self, file: Location, piece: Piece, bad: Mapping[int, Fault]) -> None:
@@ -280,8 +281,7 @@ class GuessedSource(TextSource):
         """Read the first rows.  Raises DataError, OperationalError."""
         types: dict[str, ColumnType] = {}
         is_csv = options.is_csv
-        first, pieces_max = (files[:1], _GUESS_PIECES) if is_csv else (files, None)
-        columns, keys, warnings = columns_in(first, options, types=types, pieces_max=pieces_max)
+        columns, keys, warnings = columns_in(files, options, types=types, is_enough=lambda _: is_csv)
         super().__init__(files, options, columns, keys=keys, has_others=not is_csv)
         self.warnings += warnings
         self.types = types
@@ -291,19 +291,61 @@ class GuessedSource(TextSource):
         """Check that the types still fit.  Raises TypesChangedError."""
         if self._is_sure:
             return
-        for name, _ in self.columns:
-            _add(self.types[name], piece.columns[names[name]], self._options, is_string=_is_string(piece, names[name]))
+        for name, found in self.types.items():
+            found.values = None
+            if name in names:
+                _add(found, piece.columns[names[name]], self._options, is_string=_is_string(piece, names[name]))
         if piece.has_unnamed or any(self.types[name].type() != sql_type for name, sql_type in self.columns):
-            self.types = {}
-            self._wanted, _, self.warnings = columns_in(self._files, self._options, types=self.types)
-            self.columns = tuple((column.name, column.type) for column in self._wanted)
-            self._is_sure = True
-            raise TypesChangedError
+            self._infer_from_all_rows()
+
+    def _names_in(self, opened: TextFile) -> dict[str, str] | None:
+        if not self._is_sure:
+            names = [*opened.names, *(name for name, _ in opened.file.folders)]
+            if not set(matched(list(self.types), names).values()).issuperset(names):
+                self._infer_from_all_rows()
+            for found in self.types.values():
+                found.begin_file()
+        return super()._names_in(opened)
+
+    def _infer_from_all_rows(self) -> NoReturn:
+        self.types = {}
+        self._wanted, _, self.warnings = columns_in(self._files, self._options, types=self.types)
+        self._missing = MissingColumns(self.warnings)
+        self.columns = tuple((column.name, column.type) for column in self._wanted)
+        self._is_sure = True
+        raise TypesChangedError
 
     def parse_column(self, array: "pa.Array", column: WantedColumn) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
         """Parse the texts of a column, unless the type inference has parsed them already."""
         values = None if self._is_sure else self.types[column.name].values
         return super().parse_column(array, column) if values is None else (values, [])
+
+
+class _Headers:
+    """The columns of the files so far.  has_names: the files have headers, without which their columns cannot be matched."""
+
+    def __init__(self, *, has_names: bool) -> None:
+        self._has_names = has_names
+        self._names: list[str] = []
+        self._folders: dict[str, None] = {}
+
+    def add(self, opened: TextFile, only: Sequence[str] | None) -> dict[str, str]:
+        """Add a file.  Returns the table's name for each column to read, by the file's name; nothing for JSON.  Raises DataError."""
+        if not opened.names:
+            return {}
+        if not self._has_names and self._names and len(opened.names) != len(self._names):
+            what = f"{opened.file.name} has columns {', '.join(opened.names)}, the file before it {', '.join(self._names)}"
+            raise DataError(what, sqlstate="22000")
+        self._names = united(self._names, opened.file.name, opened.names)
+        columns = {there: name for name, there in matched(self._names, opened.names).items()}
+        folders = [name for name, _ in opened.file.folders if name not in opened.names]
+        self._folders |= dict.fromkeys(folders)
+        columns |= {name: name for name in folders}
+        return {name: columns[name] for name in _chosen([*opened.names, *folders], only)}
+
+    def in_order(self, names: Iterable[str]) -> list[str]:
+        """Return names of columns, with those from folders at the end."""
+        return sorted(names, key=lambda name: name in self._folders and name not in self._names)
 
 
 def columns_in(
@@ -312,37 +354,35 @@ def columns_in(
     only: Sequence[str] | None = None,
     *,
     types: dict[str, ColumnType] | None = None,
-    pieces_max: int | None = None,
     is_enough: Callable[[Piece], bool] = lambda _: False,
 ) -> FoundColumns:
     """Read text files to find the names and types of their columns.
 
-    only: names of the wanted columns, in lower case.  types: receives the state of the inference.  pieces_max: number of pieces to read of
-    each file.  is_enough: is shown each piece, and may end the reading.  Raises DataError, OperationalError.
+    only: names of the wanted columns, in lower case.  types: receives the state of the inference.  is_enough: is shown each piece, and may
+    end the reading.  Raises DataError, OperationalError.
     """
     types = {} if types is None else types
     doubts: dict[str, str | None] = {}
     unnamed: dict[str, str] = {}
-    first_fault, is_done = None, False
+    first_fault, is_done, headers = None, False, _Headers(has_names=options.header)
     for file in files:
         opened = TextFile(file, options)
-        names = (*opened.names, *(name for name, _ in file.folders if name not in opened.names))
-        wanted = None if options.format == "jsonl" else _chosen(names, only)
-        if wanted is not None:
-            if types and (set(types) ^ set(wanted)).difference(opened.given_names):
-                raise DataError(f"{file.name} has columns {', '.join(names)}, the file before it {', '.join(types)}", sqlstate="22000")
-            types |= {name: ColumnType() for name in wanted if name not in types}
-        for piece in itertools.islice(opened.pieces(wanted), pieces_max):
+        columns = headers.add(opened, only)
+        types |= {name: ColumnType() for name in columns.values() if name not in types}
+        for found in types.values():
+            found.begin_file()
+        for piece in opened.pieces(None if options.format == "jsonl" else list(columns)):
             if piece.faults and first_fault is None:
                 number, fault = min(piece.faults.items())
                 record = next(record for record in piece.records() if record.number == number)
                 first_fault = BadRow(file.name, record.line, fault.column, fault.reason, record.text).error(fault.hint or "Correct it.")
-            for name, array in piece.columns.items():
+            for own_name, array in piece.columns.items():
+                name = columns.get(own_name, own_name)
                 found = types.setdefault(name, ColumnType())
                 before = found.type()
-                _add(found, array, options, is_string=_is_string(piece, name))
+                _add(found, array, options, is_string=_is_string(piece, own_name))
                 if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
-                    doubt = text_warning(array, piece, name, before)
+                    doubt = text_warning(array, piece, own_name, before)
                     doubts[name] = doubt and f"{file.name}, {doubt}"
             if is_done := is_enough(piece):
                 break
@@ -355,7 +395,7 @@ def columns_in(
         hint = "Make the table by CREATE TABLE."
         raise first_fault or DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint=hint)
     keys = tuple(types) if options.format == "jsonl" else ()
-    chosen = _chosen(tuple(types), only)
+    chosen = _chosen(headers.in_order(types), only)
     warnings = [doubt for name in chosen if (doubt := doubts.get(name)) and types[name].type() == TEXT]
     warnings += [unnamed[name] for name in chosen if name in unnamed]
     return FoundColumns([WantedColumn(name, types[name].type(), nullable=True) for name in chosen], keys, warnings)
@@ -405,6 +445,8 @@ def _add(found: ColumnType, array: "pa.Array", options: FileOptions, *, is_strin
     import pyarrow as pa
     import pyarrow.compute as pc
 
+    if options.format == "csv":
+        array = found.without_quoted_nulls(array, options.null)
     if options.decimal is None and options.date_order is None:
         return found.add(array, is_string=is_string)
     try:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from dsdb.files.local_formats import ambiguity, hint_of, to_sql_format, whole_numbers
 from dsdb.files.options import FileOptions
 from dsdb.files.text_pieces import Fault
+from dsdb.files.type_inference import with_nulls_for
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 if TYPE_CHECKING:
@@ -43,6 +44,8 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
     from dsdb.storage.errors import ValueRangeError
 
     texts, bad = _decoded(array, column.name, options)
+    if options.format == "csv" and not column.type.is_text:
+        texts = _without_quoted_nulls(texts, column, options.null)
     if not column.nullable and texts.null_count:
         bad += [(at, Fault(column.name, NOT_NULL)) for at, value in enumerate(texts.to_pylist()) if value is None]
     spelled = to_sql_format(texts, column.type, options)
@@ -72,6 +75,18 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
                 value = None
         values.append(value)
     return datums_to_arrow(layout, values), bad
+
+
+def _without_quoted_nulls(texts: "pa.Array", column: WantedColumn, null: str) -> "pa.Array":
+    """Replace the quoted text of NULL by NULL, unless it is a value of the column's type.  Some writers quote every field."""
+    from dsdb.sql.errors import SqlError
+
+    if (others := with_nulls_for(texts, null)) is not texts:
+        try:
+            _parser(column)(null)
+        except SqlError:
+            return others
+    return texts
 
 
 def _parser(column: WantedColumn) -> Callable[[str], Any]:

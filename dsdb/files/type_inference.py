@@ -15,6 +15,7 @@ Invariants:
 
 import re
 from decimal import Decimal
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -70,6 +71,25 @@ class ColumnType:
         """The words so far, if they may be booleans."""
         self._time: SqlType | None = None
         self._is_json = True
+        self._has_nulls = self._has_quoted_nulls = False
+        """Of the current file."""
+
+    def begin_file(self) -> None:
+        """Note that the next values are of another file, which may spell NULL in another way."""
+        self._has_nulls = self._has_quoted_nulls = False
+
+    def without_quoted_nulls(self, array: "pa.Array", null: str) -> "pa.Array":
+        """Return a csv file's values with NULL for its quoted text, unless that may be a value.  The result is to be added.
+
+        Some writers quote every field.  But a file that also has unquoted NULLs in the column tells them apart, so the column is text.
+        """
+        if self._is_text or not _is_word(null):
+            return array
+        values = with_nulls_for(array, null)
+        self._has_nulls = self._has_nulls or array.null_count > 0
+        self._has_quoted_nulls = self._has_quoted_nulls or values is not array
+        self._is_text = self._has_nulls and self._has_quoted_nulls
+        return values
 
     def add(self, array: "pa.Array", *, is_string: bool = False) -> None:
         """Add values.  is_string: the file marks them as text, so they are not numbers, booleans or JSON."""
@@ -114,6 +134,25 @@ class ColumnType:
         if self._truths is not None:
             return BOOL if self._truths <= _TRUTHS or self._truths in _SHORT_TRUTHS else TEXT
         return self._time or JSONB
+
+
+@lru_cache(maxsize=16)
+def _is_word(text: str) -> bool:
+    """Tell whether a column with a text is TEXT."""
+    import pyarrow as pa
+
+    found = ColumnType()
+    found.add(pa.array([text.encode()], pa.binary()))
+    return found.type() == TEXT
+
+
+def with_nulls_for(array: "pa.Array", text: str) -> "pa.Array":
+    """Replace a text by NULL.  Returns the same array if it does not occur."""
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    is_equal = pc.equal(array, pa.scalar(text, array.type))
+    return pc.if_else(is_equal, pa.scalar(None, array.type), array) if is_equal.true_count else array
 
 
 class _Numbers:

@@ -11,6 +11,7 @@
     date32 date64 │ time32 time64                      DATE │ TIME
     timestamp, with a zone                             TIMESTAMP, TIMESTAMPTZ
     duration, month_day_nano_interval                  INTERVAL
+    `ZONED_TIMES`                                      TIME WITH TIME ZONE
     dictionary                                         the type of its values
     list large_list fixed_size_list                    an array of the type of its values
     struct, map, lists of these or of lists            JSONB
@@ -35,6 +36,7 @@ from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.nested_values import JSON_TEXTS, json_of
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
+from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import (
     BIGINT,
@@ -67,6 +69,8 @@ from dsdb.storage.encoding.row_arrow import has_nul, with_items
 with deferrable_imports():
     import pyarrow.compute as pc
 
+ZONED_TIMES = pa.opaque(pa.string(), "timetz", "dsdb")
+"""Marks texts that are values of TIME WITH TIME ZONE, for which Arrow has no type."""
 _INTERVAL = np.dtype([("months", np.int32), ("days", np.int32), ("nanoseconds", np.int64)])
 _NANOSECONDS_HINT = "SQL's times have microseconds.  Round the column, or use adbc_ingest(…, truncate_nanoseconds=True)."
 _PLAIN: tuple[tuple[Callable[[pa.DataType], bool], SqlType], ...] = (
@@ -93,6 +97,8 @@ def type_of_arrow(arrow_type: pa.DataType) -> SqlType | None:
     """Return the SQL type for an Arrow type; None if there is none."""
     if pa.types.is_dictionary(arrow_type):
         return type_of_arrow(arrow_type.value_type)
+    if arrow_type == ZONED_TIMES:
+        return TIMETZ
     if isinstance(arrow_type, pa.BaseExtensionType):
         return type_of_arrow(arrow_type.storage_type) if arrow_type.extension_name in ("arrow.uuid", "arrow.json") else None
     if pa.types.is_decimal(arrow_type):
@@ -205,9 +211,15 @@ def _plain(array: pa.Array, wanted: pa.DataType) -> pa.Array:
 def _intervals(array: pa.Array) -> pa.Array:
     microseconds = array.cast(pa.duration("us")).view(pa.int64()).fill_null(0).to_numpy()
     # Round towards zero: −1 hour is 0 days and −1 hour.
-    rest, parts = np.fmod(microseconds, DAY_MICROSECONDS), np.zeros(len(array), _INTERVAL)
-    parts["days"], parts["nanoseconds"] = (microseconds - rest) // DAY_MICROSECONDS, rest * 1000
-    return pa.Array.from_buffers(pa.month_day_nano_interval(), len(array), [array.is_valid().buffers()[1], pa.py_buffer(parts.tobytes())])
+    rest = np.fmod(microseconds, DAY_MICROSECONDS)
+    return intervals_of(0, (microseconds - rest) // DAY_MICROSECONDS, rest, array)
+
+
+def intervals_of(months: Any, days: Any, microseconds: Any, source: pa.Array) -> pa.Array:
+    """Return intervals of NumPy's numbers.  source: has their length and their NULLs."""
+    parts = np.zeros(len(source), _INTERVAL)
+    parts["months"], parts["days"], parts["nanoseconds"] = months, days, microseconds * 1000
+    return pa.Array.from_buffers(pa.month_day_nano_interval(), len(source), [source.is_valid().buffers()[1], pa.py_buffer(parts.tobytes())])
 
 
 def interval_parts(array: pa.Array) -> "np.ndarray[Any, Any]":

@@ -1,6 +1,6 @@
 """The leaves of Arrow's lists and structs: their items and fields at any depth.  Values of other types are their own leaves."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 import pyarrow as pa
 
@@ -24,6 +24,36 @@ def with_leaves(values: pa.Array, convert: Callable[[pa.Array], pa.Array]) -> pa
         fields = [with_leaves(field, convert) for field in values.flatten()]
         return pa.StructArray.from_arrays(fields, names=values.type.names, mask=values.is_null())
     return with_items(values, with_leaves(values.flatten(), convert)) if _is_list(values.type) else convert(values)
+
+
+def part_types(kind: pa.DataType) -> list[pa.DataType]:
+    """Return the types one level below a type: of a struct's fields, a map's keys and values, or the items of any list."""
+    if pa.types.is_map(kind):
+        return [kind.key_type, kind.item_type]
+    return [] if pa.types.is_union(kind) or pa.types.is_run_end_encoded(kind) else [kind.field(at).type for at in range(kind.num_fields)]
+
+
+def parts_of(values: pa.Array) -> list[pa.Array]:
+    """Return the values one level below some values, as `part_types` lists them."""
+    if not part_types(values.type):
+        return []
+    if pa.types.is_map(values.type):
+        return list(_as_lists(values).flatten().flatten())
+    return list(values.flatten()) if pa.types.is_struct(values.type) else [values.flatten()]
+
+
+def with_parts(values: pa.Array, parts: Sequence[pa.Array]) -> pa.Array:
+    """Return values of the same shape with other parts.  Every kind of list becomes a plain one."""
+    if pa.types.is_struct(values.type):
+        return pa.StructArray.from_arrays(parts, names=values.type.names, mask=values.is_null())
+    if pa.types.is_map(values.type):
+        entries = with_items(_as_lists(values), parts[0])
+        return pa.MapArray.from_arrays(pa.array(entries.offsets.to_numpy()), *parts, mask=values.is_null())
+    return with_items(values, parts[0])
+
+
+def _as_lists(maps: pa.Array) -> pa.Array:
+    return maps.cast(pa.list_(maps.type.field(0)))
 
 
 def _is_list(kind: pa.DataType) -> bool:

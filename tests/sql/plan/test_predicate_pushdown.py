@@ -105,10 +105,12 @@ def test_filters_hold_in_every_time_zone(connection: Connection, file: Path, zon
             assert connection.execute(f"SELECT count(*) FROM '{file}' WHERE z {condition}").fetchall() == expected
 
 
-def test_a_column_that_is_cast_to_the_first_files_type_is_not_filtered(connection: Connection, tmp_path: Path) -> None:
+def test_conditions_apply_to_the_type_that_a_column_has_for_all_files(connection: Connection, tmp_path: Path) -> None:
     pq.write_table(pa.table({"d": [FIRST.date()]}), tmp_path / "1.parquet")
-    pq.write_table(pa.table({"d": pa.array([FIRST], pa.timestamp("us"))}), tmp_path / "2.parquet")
-    assert connection.execute(f"SELECT count(*) FROM '{tmp_path}/*.parquet' WHERE d = '2024-01-01 05:00'").fetchall() == [(2,)]
+    pq.write_table(pa.table({"d": pa.array([FIRST.replace(hour=5)], pa.timestamp("us"))}), tmp_path / "2.parquet")
+    for condition in ("= '2024-01-01 05:00'", "< '2024-01-01 05:00'", "= '2024-01-01'"):
+        text = f"SELECT count(*) FROM '{tmp_path}/*.parquet' WHERE d {condition}"
+        assert (sent(text), connection.execute(text).fetchall()) == (1, [(1,)])
 
 
 def test_conditions_with_parameters_are_pushed_down(connection: Connection, file: Path) -> None:
