@@ -164,6 +164,13 @@ def search(draw: Draw) -> str:
 
 
 @kind()
+def vacuum_full(draw: Draw) -> str:
+    if draw.life.in_transaction:
+        raise UnfitError
+    return f"VACUUM FULL {draw.name(draw.relation())}"
+
+
+@kind()
 def maintain(draw: Draw) -> str:
     if draw.chance(0.1):
         return "REINDEX SCHEMA public"
