@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import os
 import re
 import signal
 import socket
@@ -22,6 +23,7 @@ from dsdb.cli.migrate.servers import Server
 from dsdb.cli.migrate.stream import Stream
 from dsdb.cli.migrate.write_freeze import WriteFreeze
 from dsdb.cli.processes import ProcessCluster
+from tests.clients.install import find_newer
 from tests.differential.postgres import NoPostgresError, PostgresServer
 from tests.migrate.databases import LOGICAL, PATIENCE_S, conninfo_of, migrate_command, new_database, run, wait_until
 
@@ -429,3 +431,27 @@ def test_tablespaces_and_other_kept_objects_move(move: Move) -> None:
         JOIN pg_class c ON c.oid = stxrelid JOIN pg_tablespace t ON t.oid = reltablespace"""
     assert run(move.target, query) == run(move.source, query) != []
     move.migrate("--give-up")
+
+
+def test_lexemes_of_newer_stemmers_are_named_and_generated_ones_are_not_compared(servers: tuple[PostgresServer, ProcessCluster]) -> None:
+    if (programs := find_newer()) is None:
+        pytest.skip("PostgreSQL 18 is not installed")
+    with PostgresServer(programs, LOGICAL) as postgres, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", f"{programs}{os.pathsep}{os.environ['PATH']}")
+        patch.setattr(migration, "_LOCK_WAIT_MS", 60_000)
+        move = Move(postgres, servers[1])
+        run(
+            move.source,
+            """CREATE TABLE notes (
+                body text PRIMARY KEY, kept tsvector, made tsvector GENERATED ALWAYS AS (to_tsvector('english', body)) STORED);
+            INSERT INTO notes VALUES ('added', to_tsvector('english', 'added'))""",
+        )
+        for output in (move.migrate("--check"), move.migrate(), move.migrate("--switch", "--no-way-back")):
+            assert "miss rows by public.notes.kept" in output
+            assert "UPDATE public.notes SET kept = to_tsvector(...)" in output
+            assert "notes.made" not in output
+        search = "SELECT kept @@ q, made @@ q FROM notes, to_tsquery('english', 'added') q"
+        assert run(move.target, search) == [(False, True)]
+        run(move.target, "UPDATE public.notes SET kept = to_tsvector('english', body)")
+        assert run(move.target, search) == [(True, True)]
+        move.migrate("--finish")

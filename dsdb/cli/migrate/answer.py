@@ -26,6 +26,7 @@ from dsdb.cli.migrate.relations import Columns, Relation, columns_of, relations_
 from dsdb.cli.migrate.roles import RoleDifferences, Roles, RolesRefusedError
 from dsdb.cli.migrate.schema import compare_schemas
 from dsdb.cli.migrate.servers import MigrationError, ServerError
+from dsdb.cli.migrate.stems import stemmed_columns
 from dsdb.cli.migrate.stream import StreamError, stream_of
 from dsdb.sql.catalog.jobs import migrations
 from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, LAG_MAX_S, RUN_AGAIN, Answer, Point, Topic, Verdict, listed
@@ -146,6 +147,8 @@ class Inquiry:
         if problems := [one for one in self._of_shared_tables() if one.is_blocking]:
             return _refused(Topic.SCHEMA, problems)
         also = f" Only one server has {listed(left_out)}, whose rows do not move." if left_out else ""
+        if (stems := check.of_stems(migration.source, relations_of(migration.source))) is not None:
+            return Line(Point(Topic.SCHEMA, Verdict.YES, f"The schemas agree.{also} But {stems.problem}.", stems.remedy))
         return Line(Point(Topic.SCHEMA, Verdict.YES, f"The schemas agree.{also}"))
 
     def _of_shared_tables(self) -> list[check.Finding]:
@@ -234,9 +237,18 @@ class Inquiry:
         except StreamError as error:
             return Line(Point(Topic.ROWS, Verdict.UNKNOWN, "The comparison has stopped.", error.hint), [str(error)])
 
+    def _compared_columns(self, tables: Sequence[Relation]) -> dict[str, Columns]:
+        """Return the columns of the leader's tables, by name.  Generated lexemes are left out if the servers have different stemmers."""
+        source, by_oid = self._migration.source, columns_of(self._migration.leader)
+        columns = {table.name: by_oid.get(table.oid, Columns()) for table in tables}
+        for table, name, is_generated in stemmed_columns(source, relations_of(source)):
+            if is_generated and table in columns:
+                columns[table].every = [each for each in columns[table].every if each != name]
+        return columns
+
     def _compare_rows(self, tables: Sequence[Relation]) -> Line:
         leader, follower, began = self._migration.leader, self._migration.follower, time.monotonic()
-        columns, rows, busy_rows, differing, examples = columns_of(leader), 0, 0, list[str](), list[str]()
+        columns, rows, busy_rows, differing, examples = self._compared_columns(tables), 0, 0, list[str](), list[str]()
         done, total = 0, sum(table.estimated_rows + 1 for table in tables)
 
         def stored(point: Point) -> Point:
@@ -247,7 +259,7 @@ class Inquiry:
             for table in tables:
                 report(done, total, table.name)
                 found = TableComparison(
-                    table.name, columns.get(table.oid, Columns()), leader=leader, follower=follower, catch_up=self.stream.catch_up
+                    table.name, columns[table.name], leader=leader, follower=follower, catch_up=self.stream.catch_up
                 ).run()
                 done, rows, busy_rows = done + table.estimated_rows + 1, rows + found.rows, busy_rows + found.busy_rows
                 examples += [f"{table.name}: {difference}" for difference in found.differences]

@@ -21,6 +21,7 @@ from dsdb.cli.migrate.role_facts import MAINTAIN_SINCE
 from dsdb.cli.migrate.routines import PathUser, path_users
 from dsdb.cli.migrate.schema import shown
 from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
+from dsdb.cli.migrate.stems import stemmed_columns
 from dsdb.cli.migrate.values import Sample, find_violations, scan_extremes
 from dsdb.postgres_client.connections import conninfo_of
 from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
@@ -66,6 +67,7 @@ def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
         *_of_rights(source, relations),
         *_of_money(source),
         *of_tables(source, relations),
+        *filter(None, [of_stems(source, relations)]),
         *_of_uncarried(source, relations),
         *_of_roles(migration),
     ]
@@ -173,6 +175,18 @@ def of_tables(source: Server, relations: Sequence[Relation]) -> list[Finding]:
         *_of_triggers(source, relations),
         *[Finding(*_of_path(one, "the subscription")) for one in unresolved],
     ]
+
+
+def of_stems(source: Server, relations: Sequence[Relation]) -> Finding | None:
+    """Return the finding about copied lexemes that searches in dsdb may miss, if there are any."""
+    copied = [one for one in stemmed_columns(source, relations) if not one.is_generated]
+    if not copied:
+        return None
+    names = _listed([f"{one.table}.{one.name}" for one in copied])
+    problem = f"PostgreSQL {source.version} stems some words differently from dsdb, so searches may miss rows by {names}"
+    example = f"UPDATE {copied[0].table} SET {copied[0].name} = to_tsvector(...)"
+    remedy = f"Unless their configuration is simple, compute them again after each switch, as in {example}, or make them generated columns."
+    return Finding(problem, remedy, is_blocking=False)
 
 
 def _of_path(function: PathUser, caller: str) -> tuple[str, str]:
