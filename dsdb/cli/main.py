@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 import click
 
+from dsdb.cli.output_encoding import describe_unwritable
 from dsdb.large_imports import import_without_collections
 
 
@@ -84,6 +85,12 @@ class _LazyGroup(click.Group):
         """Run a command in a process of its own."""
         prepare_process(uses_pandas=sys.argv[1:2] == ["demo"])
         return super().__call__(*arguments, **options)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        try:
+            return super().invoke(ctx)
+        except UnicodeEncodeError as error:
+            raise click.ClickException(describe_unwritable(error)) from None
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(_COMMANDS)

@@ -12,6 +12,7 @@ from prompt_toolkit.completion import CompleteEvent
 from prompt_toolkit.document import Document
 
 import dsdb
+from dsdb.cli.main import main
 from dsdb.cli.shell.command import sql_command
 from dsdb.cli.shell.completion import SqlCompleter
 from dsdb.cli.shell.runner import Shell
@@ -167,3 +168,20 @@ def test_file_names_are_completed_where_statements_take_them(url, tmp_path):
 
 def test_h_without_a_host_shows_the_help_and_runs_nothing(url):
     assert shell(url, "-h", "-e", "SELECT 1").stdout.startswith("Usage:")
+
+
+def test_a_script_of_dash_f_includes_the_files_beside_it(tmp_path, monkeypatch):
+    (tmp_path / "scripts").mkdir()
+    (tmp_path / "scripts/main.sql").write_text("\\ir part.sql\n")
+    (tmp_path / "scripts/part.sql").write_text("\\echo beside\n")
+    (tmp_path / "part.sql").write_text("\\echo here\n")
+    monkeypatch.chdir(tmp_path)
+    done = CliRunner().invoke(sql_command, [":memory:", "-f", "scripts/main.sql", "-c", "\\ir part.sql"])
+    assert (done.exit_code, done.output.split()) == (0, ["beside", "here"])
+
+
+@pytest.mark.parametrize("command", ["SELECT chr(321)", "\\echo Ł"])
+def test_a_character_that_the_output_lacks_is_explained(command):
+    done = CliRunner(charset="cp1252").invoke(main, ["sql", ":memory:", "-e", command])
+    assert done.exit_code == 1
+    assert "the output's encoding cp1252 lacks the character U+0141. Set PYTHONIOENCODING=utf-8" in done.stderr

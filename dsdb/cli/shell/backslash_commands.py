@@ -233,6 +233,15 @@ class MetaCommands:
         close = difflib.get_close_matches(name, self.names, 1, cutoff=0.5)
         return self._fail(f"there is no command \\{name}; {f'did you mean {chr(92)}{close[0]}?  ' if close else ''}\\? lists them")
 
+    def run_file(self, file: IO[bytes], encoding: str | None = None) -> bool:
+        """Run a script, beside which its \\ir looks for files; say whether all of it succeeded.  Raises QuitShell, OSError, DataError."""
+        name = getattr(file, "name", None)
+        self._directories.append(Path(name).parent if isinstance(name, str) and os.path.isfile(name) else Path())
+        try:
+            return self._shell.run_lines(script_lines(file, encoding), self.run)
+        finally:
+            self._directories.pop()
+
     def close(self) -> None:
         """Close what \\o has opened."""
         if self._output is not None:
@@ -485,14 +494,11 @@ class MetaCommands:
         if len(self._directories) >= INCLUDES_MAX:
             return self._fail(f"{argument!r} is not run: {INCLUDES_MAX} files include one another")
         path = Path(argument).expanduser()
-        self._directories.append(path.parent)
         try:
             with path.open("rb") as file:
-                return self._shell.run_lines(script_lines(file), self.run)
+                return self.run_file(file)
         except (OSError, DataError) as error:
             return self._fail(f"cannot read {argument!r}: {error}")
-        finally:
-            self._directories.pop()
 
     def _redirect(self, argument: str) -> bool:
         try:

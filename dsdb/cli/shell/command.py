@@ -7,7 +7,7 @@ a terminal              a prompt (`prompt`)
 import io
 import os
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 import click
@@ -116,7 +116,6 @@ def run_shell(
     """Run the shell; return the exit code: 0, or 1 if a statement failed, 2 if there is no connection.  options: of `dsdb.connect`."""
     from dsdb.cli.shell.backslash_commands import MetaCommands
     from dsdb.cli.shell.runner import Shell, standard_streams
-    from dsdb.cli.shell.script_text import script_lines
     from dsdb.cli.shell.statement_text import QuitShell, describe_error
     from dsdb.driver.target import parse_target
     from dsdb.errors import Error
@@ -138,7 +137,7 @@ def run_shell(
         if file is None and not (statements or flags.commands or sys.stdin.isatty()):
             file = sys.stdin.buffer
         if statements or flags.commands or file is not None:
-            return 0 if _run_script(shell, meta, statements, iter(()) if file is None else script_lines(file, encoding), flags) else 1
+            return 0 if _run_script(shell, meta, statements, file, encoding, flags) else 1
         if flags.single_transaction:
             raise click.UsageError("-1 needs -c, -e, -f or a pipe")
         from dsdb.cli.shell.prompt import run_prompt
@@ -174,7 +173,9 @@ def _apply_flags(shell: "Shell", meta: "MetaCommands", flags: PsqlFlags) -> bool
     return is_done
 
 
-def _run_script(shell: "Shell", meta: "MetaCommands", statements: tuple[str, ...], lines: Iterator[str], flags: PsqlFlags) -> bool:
+def _run_script(
+    shell: "Shell", meta: "MetaCommands", statements: tuple[str, ...], file: IO[bytes] | None, encoding: str | None, flags: PsqlFlags
+) -> bool:
     """Run -e, then -c and the file in their order, up to the first error.  Raises Error."""
     from dsdb.cli.shell.statement_text import QuitShell
 
@@ -188,7 +189,7 @@ def _run_script(shell: "Shell", meta: "MetaCommands", statements: tuple[str, ...
         is_done = (
             all(shell.run_lines(io.StringIO(text + "\n"), meta.run) for text in statements)
             and all(map(run_command, flags.commands[: flags.commands_before_file]))
-            and shell.run_lines(lines, meta.run)
+            and (file is None or meta.run_file(file, encoding))
             and all(map(run_command, flags.commands[flags.commands_before_file :]))
         )
     except QuitShell:

@@ -14,6 +14,7 @@ from prompt_toolkit.key_binding import KeyBindings, KeyPressEvent
 from prompt_toolkit.lexers import PygmentsLexer
 from pygments.lexers.sql import PostgresLexer  # type: ignore[import-untyped]
 
+from dsdb.cli.output_encoding import describe_unwritable
 from dsdb.cli.shell.backslash_commands import MetaCommands
 from dsdb.cli.shell.completion import SqlCompleter
 from dsdb.cli.shell.runner import Shell
@@ -108,6 +109,8 @@ def run_prompt(shell: Shell, meta: MetaCommands, *, runs_settings: bool = True) 
             return
         except KeyboardInterrupt:
             shell.err.write("interrupted\n")
+        except UnicodeEncodeError as error:
+            shell.err.write(f"ERROR: {describe_unwritable(error)}\n")
 
 
 def _buffer(session: PromptSession[str]) -> Buffer:
