@@ -17,7 +17,7 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.options.storage_parameters import OF_VIEWS, with_parameters, without_parameters
 from dsdb.sql.catalog.predefined_roles import check_not_predefined
-from dsdb.sql.catalog.rights import Access, kind_of_owned
+from dsdb.sql.catalog.rights import Access, administers, kind_of_owned
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, refuse_system
 from dsdb.sql.ddl.core.checks import new_owner_id
@@ -140,7 +140,7 @@ def plan_comment_on_object(statement: CommentOnObject, binder: StatementBinder) 
         name, place = statement.name, place_of(editor.catalog, binder.session)
         access = Access(editor.catalog, binder.session.current_user)
         if name.kind == "ROLE":
-            _comment_on_role(statement, editor, access)
+            _comment_on_role(statement, editor, access, needs_admin=binder.session.settings.postgres.has_role_administrators)
         elif name.kind == "DATABASE" and editor.catalog.database(str(name)) is None:
             # As in PostgreSQL, whose old dumps name the database that they were made of.
             return (Notice(f'database "{name}" does not exist', InvalidCatalogNameError.sqlstate, "WARNING"),)
@@ -153,12 +153,14 @@ def plan_comment_on_object(statement: CommentOnObject, binder: StatementBinder) 
     return DdlPlan(statement.tag, edit)
 
 
-def _comment_on_role(statement: CommentOnObject, editor: CatalogEditor, access: Access) -> None:
+def _comment_on_role(statement: CommentOnObject, editor: CatalogEditor, access: Access, *, needs_admin: bool) -> None:
     role = editor.catalog.role(str(statement.name))
     if role is None:
         raise UndefinedObjectError(f'role "{statement.name}" does not exist')
     if not access.role.is_superuser and (role.is_superuser or not access.role.creates_roles):
         raise InsufficientPrivilegeError(f"must {'be superuser' if role.is_superuser else 'have CREATEROLE privilege'} to comment on it")
+    if needs_admin and not access.role.is_superuser and not administers(editor.catalog, access.role, role):
+        raise InsufficientPrivilegeError(f'permission denied to comment on role "{role.name}"', hint="It needs ADMIN OPTION on the role.")
     check_not_predefined(role)
     editor.put(msgspec.structs.replace(role, comment=statement.text))
 

@@ -16,7 +16,7 @@ _MODULES = """
     extensions.accents extensions.citext extensions.digests extensions.hstore extensions.ltree extensions.uuids network ranges.operations
     sessions.catalog_functions sessions.effects sessions.log_positions sessions.routines sessions.object_functions row_ids draws
     numbers.special uuid_versions extensions.fuzzy_strings formats rows.documents input_checks
-    xml.constructors xml.paths numbers.money geometry sessions.imported_statistics duckdb_builtins
+    xml.constructors xml.paths numbers.money geometry duckdb_builtins
     extensions.intarray
 """
 """The modules that define overloads.  Add a new one at the end, because the first of two equally good overloads wins."""

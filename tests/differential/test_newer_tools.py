@@ -17,6 +17,7 @@ from tests.clients.install import find_newer
 from tests.deployment.loopback import wait_until
 from tests.differential.pg_dump import Tools, entries, new_database
 from tests.differential.postgres import run_postgres
+from tests.differential.test_locales import answer
 from tests.differential.test_pg_dump import ROLES, SCHEMA
 
 pytestmark = pytest.mark.long
@@ -155,3 +156,29 @@ def test_a_dump_as_15_keeps_the_constraints_of_18(pair: Pair) -> None:
     with psycopg.connect(first, autocommit=True) as connection:
         connection.execute("SET postgres_version = 15; ALTER TABLE t DROP CONSTRAINT t_a_not_null, DROP CONSTRAINT t_b_not_null")
         assert connection.info.server_version == 150_000
+
+
+def test_statistics_and_comments_on_roles_need_the_same_privileges(pair: Pair) -> None:
+    objects = """
+        CREATE ROLE clerk CREATEROLE; CREATE ROLE stranger; GRANT CREATE ON SCHEMA public TO clerk;
+        CREATE TABLE theirs (a int PRIMARY KEY); CREATE TABLE granted (a int); GRANT MAINTAIN ON granted TO clerk;
+        SET ROLE clerk; CREATE ROLE helper; CREATE TABLE own (a int PRIMARY KEY); CREATE VIEW shown AS TABLE own"""
+    calls = [
+        "pg_clear_relation_stats('public', {})",
+        "pg_clear_attribute_stats('public', {}, 'a', false)",
+        "pg_restore_relation_stats('schemaname', 'public', 'relname', {}::text, 'reltuples', 5::real)",
+        "pg_restore_attribute_stats('schemaname', 'public', 'relname', {}::text, 'attname', 'a', 'inherited', false)",
+    ]
+    relations = ["'theirs'", "'theirs_pkey'", "'granted'", "'own'", "'own_pkey'", "'shown'", "'absent'", "NULL"]
+    statements = [
+        *[f"SELECT {call.format(relation)}" for call in calls for relation in relations],
+        "SELECT pg_clear_relation_stats('absent', 'own')",
+        "SELECT pg_clear_attribute_stats('public', 'own', 'absent', false)",
+        *[f"COMMENT ON ROLE {role} IS 'noted'" for role in ("stranger", "helper", "clerk", "root")],
+    ]
+    found = []
+    for target in (pair.postgres, pair.node):
+        with psycopg.connect(new_database(target, "privileges"), autocommit=True) as connection:
+            connection.execute(objects)
+            found.append({statement: answer(connection, statement) for statement in statements})
+    assert found[1] == found[0]

@@ -122,10 +122,10 @@ SET client_min_messages = nonsense;
 22023 invalid value for parameter "client_min_messages": "nonsense"
 hint: Available values: debug5, debug4, debug3, debug2, debug1, log, notice, warning, error.
 
-# pg_dump 18 writes statistics, which dsdb ignores.
-SELECT * FROM pg_catalog.pg_restore_relation_stats('version', '180000'::integer, 'schemaname', 'public', 'relname', 't', 'reltuples', '-1'::real);
-SELECT * FROM pg_catalog.pg_restore_attribute_stats('relname', 't', 'inherited', 'f'::boolean, 'most_common_freqs', '{0.5}'::real[]);
-SELECT pg_clear_relation_stats('public', 't'), pg_clear_attribute_stats('public', 't', 'a', false), 1 AS one;
+# pg_dump 18 writes statistics, which dsdb checks and then ignores.
+SELECT * FROM pg_catalog.pg_restore_relation_stats('version', '180000'::integer, 'schemaname', 'app', 'relname', 'orders', 'reltuples', '-1'::real);
+SELECT * FROM pg_catalog.pg_restore_attribute_stats('schemaname', 'app', 'attname', 'id', 'relname', 'orders', 'inherited', 'f'::boolean, 'most_common_freqs', '{0.5}'::real[]);
+SELECT pg_clear_relation_stats('app', 'orders'), pg_clear_attribute_stats('app', 'orders', 'id', false), 1 AS one;
 ---
 pg_restore_relation_stats
 t
