@@ -124,7 +124,6 @@ DEFERRED_FACTORIES = {
 
 OPTIONAL_ROOMS = (
     "dsdb.driver.partitions.dask_frames",
-    "dsdb.driver.partitions.dask_positions",
     "dsdb.driver.partitions.polars_frames",
     "dsdb.driver.aio",
     "dsdb.sqlalchemy",

@@ -253,7 +253,8 @@ class Connection(ConnectionExtensions, Notifications):
 
     def scan_polars(self, sql: str, parameters: Parameters | None = None, *, partitions: int | None = None) -> "polars.LazyFrame":
         """Return a lazy Polars frame of a query at the present snapshot.  The nodes apply its choice of columns and its simple filters."""
-        library("polars", "scan_polars")
+        # Older versions lack the sources of plugins, or do not pass every filter on.
+        library("polars", "scan_polars", version_min=(1, 31))
         from dsdb.driver.partitions.polars_frames import lazy_frame
         from dsdb.driver.partitions.reading import Reader, divide
 
@@ -263,7 +264,7 @@ class Connection(ConnectionExtensions, Notifications):
     def scan_dask(
         self, sql: str, parameters: Parameters | None = None, *, partitions: int | None = None, send_password: bool = False
     ) -> Any:
-        """Do the same for Dask, whose workers connect as this user.
+        """Return a frame of Dask, whose workers connect as this user and read only the columns that they need.
 
         send_password: put the password into the tasks.  Otherwise other processes need DSDB_PASSWORD, ~/.pgpass or the certificate.
         """

@@ -16,6 +16,7 @@ Polars has no type for INTERVAL.  Intervals without months become Durations.  It
 """
 
 import importlib
+import re
 import uuid
 from collections.abc import Callable, Sequence
 from decimal import Decimal
@@ -43,16 +44,21 @@ _UNCOPIED_COLUMNS_MAX = 32
 _Conversion: TypeAlias = "Callable[[pa.ChunkedArray, Column], Any]"
 
 
-def library(name: str, method: str) -> ModuleType:
-    """Import an optional library.  Raises ModuleNotFoundError, which says what to install."""
+def library(name: str, method: str, *, version_min: tuple[int, ...] = ()) -> ModuleType:
+    """Import an optional library.  Raises ImportError, which says what to install."""
     package = name.partition(".")[0]
     try:
-        return importlib.import_module(name)
+        module = importlib.import_module(name)
     except ModuleNotFoundError as error:
         if error.name != package:
             raise
         install = f"pip install {package.replace('_', '-')}"
         raise ModuleNotFoundError(f"{method}() needs {package}, which is not installed: {install}", name=package) from None
+    if version_min and tuple(map(int, re.findall(r"\d+", module.__version__))) < version_min:
+        needed = ".".join(map(str, version_min))
+        message = f"{method}() needs {package} {needed} or later, not {module.__version__}: pip install '{package}>={needed}'"
+        raise ImportError(message, name=package)
+    return module
 
 
 def pandas_frame(table: "pa.Table", columns: Sequence[Column], convert: "_Conversion | None" = None) -> "pd.DataFrame":

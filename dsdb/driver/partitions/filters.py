@@ -1,7 +1,7 @@
-"""Writes the filters of Polars and pandas as conditions in SQL.
+"""Writes the filters of Polars as conditions in SQL.
 
 Invariants:
-- A condition keeps at least the rows that the filter keeps, and the library filters again.  So where SQL may differ, about NULL, NaN,
+- A condition keeps at least the rows that the filter keeps, and Polars filters again.  So where SQL may differ, about NULL, NaN,
   rounding or collations, the condition keeps the row.  None stands for the condition that keeps all.
 """
 
@@ -62,13 +62,11 @@ class FilteredColumn:
         return f"{self._name if self._is_text else self._operand()} IN ({', '.join(literals)})"
 
     def missing(self, is_negated: bool) -> str | None:
-        """Test it for NULL, which for pandas includes NaN."""
+        """Test it for NULL."""
         # A row of NULLs is NULL only in SQL, and JSON's null may become None.
         if self._type.fields is not None or self._type.is_json:
             return None
-        if is_negated:
-            return f"{self._name} IS NOT NULL"
-        return f"({self._name} IS NULL OR {self._operand()} = 'NaN')" if pa.types.is_floating(self.kind) else f"{self._name} IS NULL"
+        return f"{self._name} IS NOT NULL" if is_negated else f"{self._name} IS NULL"
 
     def _operand(self) -> str:
         if self._is_text:
@@ -76,7 +74,7 @@ class FilteredColumn:
         return f"{self._name}::float8" if self._is_float and self._type.kind is Kind.DECIMAL else self._name
 
     def _literal(self, value: Any) -> str | None:
-        """Write a value; None unless SQL compares it with the column as the libraries do."""
+        """Write a value; None unless SQL compares it with the column as Polars does."""
         kind, labels = self.kind, self._type.labels
         if isinstance(value, bool):
             return str(value) if pa.types.is_boolean(kind) else None
@@ -100,7 +98,7 @@ class FilteredColumn:
         # Larger integers round when they become floats.
         if abs(value) >= 2**53 or math.isnan(value):
             return None
-        # The libraries round a value to the width of the column, and SQL widens the column.
+        # Polars rounds a value to the width of the column, and SQL widens the column.
         is_exact = is_integer or kind == pa.float64() or (self._is_float and float(np.float32(value)) == value)
         return f"'{float(value)!r}'::float8" if is_exact else None
 

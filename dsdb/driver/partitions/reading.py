@@ -36,6 +36,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.text.dialects import follows_dialect
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import masked
+from dsdb.sql.types.sql_type import BOOL
 
 RETRY_S, PAUSE_S = 30.0, 0.25
 """A read is repeated for so long after its first failure, with such pauses.  Other nodes take over within seconds."""
@@ -124,6 +125,12 @@ class Reader:
         with closing(_Read(partial(self._open, partition, columns, clauses, BLOCKING), partition, held_bytes, BLOCKING)) as read:
             while (batch := read.next_batch()) is not None:
                 yield batch
+
+    def count(self, partition: Descriptor) -> int:
+        """Count the rows.  A partition allows no aggregate, so the node sends a bit for each.  Raises Error."""
+        bit = Column(name="is_row", type=BOOL)
+        bits = replace(partition, query=f"SELECT true AS is_row FROM ({partition.query}\n) AS q", columns=(bit,))
+        return sum(map(len, self.batches(bits, [bit], "", HELD_BYTES)))
 
     def _open(self, partition: Descriptor, columns: Sequence[Column] | None, clauses: str, io: Io) -> tuple[Session, Inline | Streamed]:
         names = "*" if columns is None else ", ".join([quoted_name(each.name) for each in columns])
