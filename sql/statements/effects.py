@@ -21,7 +21,6 @@ from dsdb.storage.datum import Datum
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
-    from dsdb.sql.admin.imported_statistics import clear_statistics, restore_statistics
     from dsdb.sql.admin.leaseholders import find_leaseholder
     from dsdb.sql.functions.sessions.seeded_random import seeded_values
     from dsdb.sql.large_objects.functions import call_function
@@ -116,8 +115,6 @@ _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     "pg_stat_statements_reset": reset_statements,
     "pg_stat_reset": reset_counts,
     "pg_stat_reset_single_table_counters": reset_counts,
-    **dict.fromkeys(("pg_restore_relation_stats", "pg_restore_attribute_stats"), restore_statistics),
-    **dict.fromkeys(("pg_clear_relation_stats", "pg_clear_attribute_stats"), clear_statistics),
     # Each read of a view gets the present counts.
     **dict.fromkeys(("pg_stat_clear_snapshot", "pg_stat_force_next_flush"), partial(_sleep, seconds=0)),
     **ADVISORY_FUNCTIONS,

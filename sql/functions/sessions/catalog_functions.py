@@ -103,6 +103,8 @@ SIGNATURES = """
     pg_basetype(regtype) -> regtype since=6
     pg_blocking_pids(int4) -> int4[]
     pg_char_to_encoding(text) -> int4
+    pg_clear_attribute_stats(text, text, text, bool) -> void since=6
+    pg_clear_relation_stats(text, text) -> void since=6
     pg_client_encoding() -> name since=3
     pg_conf_load_time() -> timestamptz since=3
     pg_current_xact_id() -> int8 since=3
@@ -192,7 +194,7 @@ def _signatures() -> Iterator[str]:
 def define_reading(signature: str) -> None:
     """Register a function that the session's reader answers."""
     name = signature.partition("(")[0]
-    is_strict = name != "format_type"
+    is_strict = name not in ("format_type", "pg_clear_attribute_stats", "pg_clear_relation_stats")
     define(signature, duckdb="{udf}", evaluate=_function(name), strict=is_strict, volatility=Volatility.STABLE, reads_catalog=True, since=2)
 
 
@@ -210,16 +212,16 @@ PARTITION_OID = "PARTITION_OID(each...)"
 """The tableoid of a row, by the id of a partitioned table and the operands of its partition keys."""
 
 
-def _of_partitions(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
-    return _function("PARTITION_OID")
+def _define_variadic(key: str, result: str) -> None:
+    """Register a function of the reader that takes any number of values of any types, and also NULL."""
+
+    def make(_types: Sequence[SqlType], _result: SqlType) -> Callable[..., Any]:
+        return _function(key.partition("(")[0])
+
+    rule, volatility = duckdb_rule(key, make), Volatility.STABLE
+    define(f"{key} -> {result}", duckdb=rule, evaluate=make, typed=True, strict=False, volatility=volatility, reads_catalog=True)
 
 
-define(
-    f"{PARTITION_OID} -> oid since=4",
-    duckdb=duckdb_rule(PARTITION_OID, _of_partitions),
-    evaluate=_of_partitions,
-    typed=True,
-    strict=False,
-    volatility=Volatility.STABLE,
-    reads_catalog=True,
-)
+_define_variadic(PARTITION_OID, "oid since=4")
+_define_variadic("pg_restore_attribute_stats(each...)", "bool since=6")
+_define_variadic("pg_restore_relation_stats(each...)", "bool since=6")

@@ -75,13 +75,6 @@ for _prefix in ("pg", "txid"):
     define(f"{_prefix}_current_snapshot() -> {_prefix}_snapshot", has_effect=True, volatility=Volatility.STABLE)
 for _values in ("", ", text..."):
     define(f"LEASEHOLDER(regclass{_values}) -> text since=5", has_effect=True, volatility=Volatility.VOLATILE, strict=False)
-for _signature in (
-    "pg_restore_relation_stats(each...) -> bool",
-    "pg_restore_attribute_stats(each...) -> bool",
-    "pg_clear_relation_stats(text, text) -> void",
-    "pg_clear_attribute_stats(text, text, text, bool) -> void",
-):
-    define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=False, since=6)
 define("CURSOR_KEY(text, int8, text, int8) -> each", has_effect=True, volatility=Volatility.STABLE, strict=False)
 
 

@@ -24,6 +24,7 @@ from dsdb.sql.pg_catalog.functions.definitions import (
     get_viewdef,
     pretty_expressions,
 )
+from dsdb.sql.pg_catalog.functions.imported_statistics import IMPORT_FUNCTIONS
 from dsdb.sql.pg_catalog.functions.privileges import has_privilege, has_role
 from dsdb.sql.pg_catalog.functions.properties import OBJECT_FUNCTIONS
 from dsdb.sql.pg_catalog.functions.sizes import SIZE_FUNCTIONS
@@ -196,6 +197,7 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_table_is_visible": _is_visible,
     "pg_type_is_visible": _type_is_visible,
     "PUBLICATION_TABLES": publication_tables,
+    **IMPORT_FUNCTIONS,
     **OBJECT_FUNCTIONS,
     **PARTITION_FUNCTIONS,
     **ROUTINE_FUNCTIONS,
