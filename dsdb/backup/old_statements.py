@@ -170,3 +170,13 @@ def with_index_schemas(texts: Sequence[str], creates: Iterable[str]) -> Iterator
         match = _INDEX_COMMENT.match(text)
         left = [] if match is None else schemas.get(match[1], [])
         yield f"COMMENT ON INDEX {left.pop(0)}.{match[1]}{text[match.end() :]}" if match is not None and left else text
+
+
+def without_former_cron_grants(rights: Sequence[str]) -> tuple[str, ...]:
+    """Leave out the privileges on pg_cron that release 0.6 gave to PUBLIC.  Later dumps revoke all before they grant to PUBLIC there."""
+    former = {
+        f"GRANT {names} ON {relation} TO PUBLIC"
+        for names, relation in (("SELECT, INSERT, UPDATE, DELETE", "TABLE cron.job"), ("SELECT, USAGE", "SEQUENCE cron.jobid_seq"))
+        if f"REVOKE ALL ON {relation} FROM PUBLIC" not in rights
+    }
+    return tuple([text for text in rights if text not in former])

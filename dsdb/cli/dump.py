@@ -366,7 +366,10 @@ def _mended(manifest: Manifest, warn: Callable[[str], None]) -> Manifest:
         checks += added
         last += validated
     after = [*mended.after, *checks, *old_statements.with_index_schemas(after, mended.creates)]
-    return msgspec.structs.replace(manifest, before=(*before, *mended.before), tables=tuple(tables), after=tuple(after), last=tuple(last))
+    rights = old_statements.without_former_cron_grants(manifest.rights)
+    return msgspec.structs.replace(
+        manifest, before=(*before, *mended.before), tables=tuple(tables), after=tuple(after), rights=rights, last=tuple(last)
+    )
 
 
 def _use_settings(connection: "Connection") -> None:

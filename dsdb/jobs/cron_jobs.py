@@ -85,7 +85,7 @@ class CronJob(msgspec.Struct, frozen=True, array_like=True):
         return str(self.job_id)
 
     def next_ms(self, now_ms: int) -> int:
-        """Return the first time of its schedule after both now and `due_ms`.  With @reboot, a node must start after it."""
+        """Return the first time of its schedule after both now and `due_ms`.  With @reboot or @restart, a node must start after it."""
         if runs_at_start(self.schedule):
             return max(now_ms, self.due_ms)
         return next_run_ms(self.schedule, named_zone(self.zone) or UTC, self.due_ms, max(now_ms, self.due_ms))

@@ -18,6 +18,7 @@ import msgspec
 
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.extensions import PG_CRON, fixed_extension
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
@@ -32,6 +33,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID, PREDEFINED_BY_NAME
+from dsdb.sql.catalog.released.cron_privileges import corrected_members
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.shared_map import SharedMap
 from dsdb.sql.catalog.stored.row_types import row_type_of
@@ -544,6 +546,9 @@ class Catalog:
         copied = self._copy()
         for count, _ in enumerate(copied._replace(self, {key: new for key, new in news.items() if key[0] in KINDS}), 1):
             await pause_after(count)
+        for database_id in sorted({getattr(new, "database_id", 0) for new in news.values()}):
+            if (cron := fixed_extension(copied, database_id, PG_CRON)) is not None and not cron.revision:
+                copied = copied._with({key_of(member): member for member in corrected_members(copied, cron)})
         copied.version, copied.edition, copied.format, copied.recent = version, version * EDITIONS, format, recent
         copied.barriers, copied.watches = _with_news(self.barriers, news, "fence"), _with_news(self.watches, news, "watch")
         return copied

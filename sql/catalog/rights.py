@@ -80,9 +80,10 @@ def administers(catalog: CatalogSnapshot, role: RoleDescriptor, group: RoleDescr
 
 
 class Access:
-    """What a user, or a role, may do."""
+    """What a user, or a role, may do.  extension_schema_id: as in `Settings`."""
 
-    def __init__(self, catalog: CatalogSnapshot, user: str, role: RoleDescriptor | None = None) -> None:
+    def __init__(self, catalog: CatalogSnapshot, user: str, role: RoleDescriptor | None = None, extension_schema_id: int = 0) -> None:
+        self._extension_schema_id = extension_schema_id
         self._catalog = catalog
         self._user = user
         self._role = role
@@ -121,6 +122,8 @@ class Access:
 
     def rights(self, held: Owned, column_id: int = 0, *, to_grant: bool = False) -> Right:
         """Return the rights on an object; with `column_id`, those on this column of a table.  to_grant: as for `granted`."""
+        if self._extension_schema_id and getattr(held, "schema_id", 0) == self._extension_schema_id:
+            return EVERY_RIGHT
         found = self.granted(held.owner_id, held.grants, column_id, to_grant=to_grant, database_id=held.database_id)
         for role_id, rights in () if to_grant or found == EVERY_RIGHT else _ON_ALL_RELATIONS.items():
             if role_id in self.ids and not isinstance(held, DatabaseDescriptor | Member):

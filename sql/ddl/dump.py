@@ -314,7 +314,8 @@ class _DumpWriter:
 
     def _rights(self) -> Iterator[CreateStatement]:
         for each in self._objects:
-            for role, text in rights_texts(each):
+            installed = self._of_extensions.get(each.object_id)
+            for role, text in rights_texts(each, None if installed is None else installed.extension):
                 needs = [self.creator(each)] if each.schema_id is not None else []
                 yield msgspec.structs.replace(_statement("rights", each, text, needs, filter(None, [role])), name="")
         for schema, roles, text in default_rights_texts(self._catalog, self._place.database):

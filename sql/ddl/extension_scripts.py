@@ -2,6 +2,7 @@
 
 Invariants:
 - The extension and its members are created in one transaction.  The members belong to root, because other superusers may be demoted.
+- While nodes of release 0.6 may join the cluster, the members are stored with the privileges that those need (`cron_privileges`).
 """
 
 from importlib.resources import files
@@ -11,6 +12,7 @@ import msgspec
 from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.extensions import EXTENSIONS, Extension, fixed_extension
+from dsdb.sql.catalog.released.cron_privileges import FORMER_RIGHTS, REVISION, REVISION_SINCE
 from dsdb.sql.catalog.roles import ROOT_ID, Right
 from dsdb.sql.ddl.core.objects import place_of
 from dsdb.sql.ddl.core.plan import DdlPlan, edit_draft, need_txn_block
@@ -35,6 +37,7 @@ class ExtensionScriptPlan:
         """Store the descriptor, run the script, and record its objects as members."""
         need_txn_block(execution)
         extension, database_id = self._extension, place_of(execution.catalog, execution.session).database.database_id
+        revision = REVISION if execution.catalog.format >= REVISION_SINCE else 0
 
         def record_members(editor: CatalogEditor) -> None:
             catalog = editor.catalog
@@ -43,22 +46,23 @@ class ExtensionScriptPlan:
             assert schema is not None, "the script has created it"
             ids = [key_of(each)[1] for each in catalog.relations(database_id) if each.schema_id == schema.schema_id]
             ids += [each.object_id for each in catalog.members(database_id) if each.schema_id == schema.schema_id]
-            editor.put(msgspec.structs.replace(desc, member_ids=(schema.schema_id, *sorted(ids))))
+            editor.put(msgspec.structs.replace(desc, member_ids=(schema.schema_id, *sorted(ids)), revision=revision))
 
         is_new = fixed_extension(execution.catalog, database_id, extension) is None
         result = await self._creation.run(execution)
         if is_new:
-            statements = await run_in_thread(parse_statements, _script(extension))
+            statements = await run_in_thread(parse_statements, _script(extension, revision))
             await run_elements(statements, execution, owner_id=ROOT_ID, search_path="pg_catalog, pg_temp")
             await edit_draft(record_members, execution)
         return result
 
 
-def _script(extension: Extension) -> str:
+def _script(extension: Extension, revision: int) -> str:
     grants = [
         f"GRANT {right.name} ON {extension.schema}.{name} TO PUBLIC;"
-        for name, rights in extension.public_rights
+        for name, rights in extension.public_rights + (() if revision else FORMER_RIGHTS)
         for right in Right
         if right & rights
     ]
-    return _SCRIPTS[extension.name] + "".join(grants)
+    revocations = [f"REVOKE ALL ON FUNCTION {extension.schema}.{name} FROM PUBLIC;" for name in extension.private_routines if revision]
+    return _SCRIPTS[extension.name] + "".join(grants + revocations)

@@ -1,4 +1,5 @@
--- The objects of the extension pg_cron.  Its functions run with their caller's privileges: the policies and the trigger guard the rows.
+-- The objects of the extension pg_cron.  Its functions run as their caller, so the policies and the trigger guard the rows.
+-- Each has a SET clause, with which it gets all privileges on the objects of this schema (`dsdb.sql.session.commands.definers`).
 
 CREATE SCHEMA cron;
 CREATE SEQUENCE cron.jobid_seq;
@@ -45,7 +46,7 @@ BEGIN
         RETURN OLD;
     ELSIF NOT dsdb_is_schedule(NEW.schedule) THEN
         RAISE invalid_parameter_value USING MESSAGE = 'invalid schedule: ' || NEW.schedule,
-            HINT = 'Write it as in crontab, such as ''30 2 * * *'', or as ''1 second'' to ''59 seconds''. A date that never comes is refused.';
+            HINT = 'Write it as in crontab, such as ''30 2 * * *'', or as ''1 second'' to ''59 seconds''.';
     END IF;
     RETURN NEW;
 END $$;
@@ -101,11 +102,11 @@ CREATE FUNCTION cron.schedule_in_database(
     RETURNING jobid
 $$;
 
-CREATE FUNCTION cron.schedule(job_name text, schedule text, command text) RETURNS bigint LANGUAGE sql AS $$
+CREATE FUNCTION cron.schedule(job_name text, schedule text, command text) RETURNS bigint LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
     SELECT cron.schedule_in_database($1, $2, $3, NULL::pg_catalog.text, NULL::pg_catalog.text, true)
 $$;
 
-CREATE FUNCTION cron.schedule(schedule text, command text) RETURNS bigint LANGUAGE sql STRICT AS $$
+CREATE FUNCTION cron.schedule(schedule text, command text) RETURNS bigint LANGUAGE sql STRICT SET search_path = pg_catalog, pg_temp AS $$
     SELECT cron.schedule(NULL::pg_catalog.text, $1, $2)
 $$;
 

@@ -2,7 +2,8 @@
 
     30 2 * * 1-5     at 2:30 from Monday to Friday          @daily     0 0 * * *
 
-Times are UTC, except for pg_cron.  That also has `$` for the last day of the month, and intervals such as `10 seconds`.
+Times are UTC, except for pg_cron.  That also has `$` for the last day of the month, and intervals such as `10 seconds`.  It is
+lenient as the original is: it ignores text after the last field and after a list, and accepts a schedule that never comes.
 
 Invariants:
 - As in cron, a day fits if one of its two fields fits, unless one of them is `*`.
@@ -31,9 +32,15 @@ _NAMES = {
 }
 _LAST_DAY = 0
 """Stands for `$` among the days."""
-_SECONDS = re.compile(r"\s*0?([1-9]|[1-5][0-9])\s*seconds?\s*", re.IGNORECASE | re.ASCII)
-_DAYS_MAX = 8 * 366
-"""29 February comes again after eight years at most."""
+_SECONDS = re.compile(r"\s*\+?0*([1-9]|[1-5][0-9])\s*seconds?\s*", re.IGNORECASE | re.ASCII)
+_SPAN = r"(?:\*|[a-z\d]+(?:-[a-z\d]+)?)(?:/\d+)?"
+_LIST_BEFORE_REST = re.compile(rf"({_SPAN}(?:,{_SPAN})*)[^a-z\d,/-].*", re.IGNORECASE | re.ASCII)
+"""A list, and characters after it that pg_cron skips."""
+_COMMENTS = re.compile(r"\A(?:\s*#.*\n)*")
+_DAYS_MAX = 40 * 366
+"""29 February falls on the same day of the week again after forty years at most."""
+NEVER_MS = 1 << 62
+"""The next time of a schedule that never comes."""
 
 
 class Cron(NamedTuple):
@@ -46,8 +53,15 @@ class Cron(NamedTuple):
     weekdays: frozenset[int]
     is_any_day: bool
 
+    @property
+    def is_never(self) -> bool:
+        """Whether no time fits."""
+        longest = max([{2: 29, 4: 30, 6: 30, 9: 30, 11: 30}.get(month, 31) for month in self.months], default=0)
+        have_days = (any(day <= longest for day in self.days), bool(self.weekdays))
+        return not (self.minutes and self.hours and self.months and (all(have_days) if self.is_any_day else any(have_days)))
+
     def after(self, moment: datetime) -> datetime:
-        """Return the first time after a moment."""
+        """Return the first time after a moment.  There must be one."""
         start = moment.astimezone(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
         midnight = start.replace(hour=0, minute=0)
         for day in (midnight + timedelta(days=number) for number in range(_DAYS_MAX + 1)):
@@ -57,7 +71,7 @@ class Cron(NamedTuple):
                         found = day.replace(hour=hour, minute=minute)
                         if found >= start:
                             return found
-        raise AssertionError("read_cron refuses times that never come")
+        raise AssertionError("callers check `is_never`")
 
     def _fits(self, day: datetime) -> bool:
         is_last = _LAST_DAY in self.days and (day + timedelta(days=1)).day == 1
@@ -77,13 +91,13 @@ class Zone(Protocol):
 
 def runs_at_start(text: str) -> bool:
     """Tell whether a text is the schedule of pg_cron that has no times."""
-    return text.strip().lower() == "@reboot"
+    return _job_words(text)[:1] in (["@reboot"], ["@restart"])
 
 
 def is_job_schedule(text: str) -> bool:
     """Tell whether a text is a schedule of pg_cron."""
     try:
-        return bool(runs_at_start(text) or _SECONDS.fullmatch(text) or read_cron(text, has_last_day=True))
+        return bool(runs_at_start(text) or _SECONDS.fullmatch(text) or _read_job_cron(text))
     except InvalidParameterError:
         return False
 
@@ -96,33 +110,48 @@ def next_run_ms(text: str, zone: Zone, last_ms: int, now_ms: int) -> int:
     if seconds := _SECONDS.fullmatch(text):
         interval_ms = int(seconds[1]) * 1000
         return now_ms + interval_ms - (now_ms - last_ms) % interval_ms
-    cron, offset_ms = read_cron(text, has_last_day=True), zone.offset_at(now_ms * 1000) // 1000
+    cron, offset_ms = _read_job_cron(text), zone.offset_at(now_ms * 1000) // 1000
+    if cron.is_never:
+        return NEVER_MS
     local_ms = round(cron.after(datetime.fromtimestamp((now_ms + offset_ms) // 1000, UTC)).timestamp()) * 1000
     keeps_pace = len(cron.hours) == 24 and local_ms - offset_ms - now_ms <= 3_600_000
     return local_ms - offset_ms if keeps_pace else zone.to_utc(local_ms * 1000) // 1000
 
 
-def read_cron(text: str, *, has_last_day: bool = False) -> Cron:
-    """Read five fields, or a name such as @daily.  has_last_day: accept `$`.  Raises InvalidParameterError."""
-    fields = _NAMED.get(text.strip().lower(), text).split()
+def read_cron(text: str) -> Cron:
+    """Read five fields, or a name such as @daily.  Raises InvalidParameterError."""
+    found = _read_fields(_NAMED.get(text.strip().lower(), text).split(), text, is_job=False)
+    if found.is_never:
+        raise InvalidParameterError(f'"{text}" never comes')
+    return found
+
+
+def _job_words(text: str) -> list[str]:
+    return _COMMENTS.sub("", text).lower().split()
+
+
+def _read_job_cron(text: str) -> Cron:
+    words = _job_words(text)
+    fields = _NAMED[words[0]].split() if words and words[0] in _NAMED else words[: len(_FIELDS)]
+    return _read_fields([found[1] if (found := _LIST_BEFORE_REST.fullmatch(each)) else each for each in fields], text, is_job=True)
+
+
+def _read_fields(fields: list[str], text: str, *, is_job: bool) -> Cron:
     if len(fields) != len(_FIELDS):
         raise _error(text)
     try:
         values = [
-            frozenset([_LAST_DAY] if has_last_day and (known[0], field) == ("day", "$") else _values(field.lower(), *known))
+            frozenset([_LAST_DAY] if is_job and (known[0], field) == ("day", "$") else _values(field.lower(), *known, is_job=is_job))
             for field, known in zip(fields, _FIELDS)
         ]
     except ValueError:
         raise _error(text) from None
     minutes, hours, days, months, weekdays = values
-    found = Cron(minutes, hours, days, months, frozenset(day % 7 for day in weekdays), fields[2][0] == "*" or fields[4][0] == "*")
-    if found.is_any_day and min(days) > max([{2: 29, 4: 30, 6: 30, 9: 30, 11: 30}.get(month, 31) for month in months]):
-        raise InvalidParameterError(f'"{text}" never comes')
-    return found
+    return Cron(minutes, hours, days, months, frozenset(day % 7 for day in weekdays), fields[2][0] == "*" or fields[4][0] == "*")
 
 
-def _values(field: str, name: str, least: int, greatest: int) -> Iterator[int]:
-    """Yield the values of a field, such as `1-5,10` or `*/15`.  Raises ValueError."""
+def _values(field: str, name: str, least: int, greatest: int, *, is_job: bool) -> Iterator[int]:
+    """Yield the values of a field, such as `1-5,10` or `*/15`.  is_job: accept a reversed range, which has none.  Raises ValueError."""
     names = {word: number for number, word in enumerate(_NAMES.get(name, ()), start=least)}
 
     def number(word: str) -> int:
@@ -135,7 +164,7 @@ def _values(field: str, name: str, least: int, greatest: int) -> Iterator[int]:
         if step and not last and span != "*":
             end = greatest
         every = int(step or 1)
-        if not least <= begin <= end <= greatest or every < 1:
+        if not (least <= begin <= greatest and least <= end <= greatest) or every < 1 or (begin > end and not is_job):
             raise ValueError(part)
         yield from range(begin, end + 1, every)
 

@@ -14,6 +14,8 @@ from tests.cluster.cut_cluster import wait_until
 from tests.differential.postgres import find_programs
 
 COPIES = ("cron_cloned", "cron_restored", "cron_loaded", "cron_piped")
+PRIVILEGES = """SELECT has_table_privilege('public', 'cron.job', 'INSERT'), array_agg(proname::text) FROM pg_proc
+    WHERE proname IN ('alter_job', 'schedule_in_database') AND has_function_privilege('public', oid, 'EXECUTE')"""
 
 
 @pytest.mark.long
@@ -31,6 +33,7 @@ def test_jobs_run_and_no_copy_repeats_them_in_the_original(cluster: ProcessClust
     assert run("cron_first", "SELECT cron.schedule(%s, %s, %s)", "tick", "1 second", "INSERT INTO ticks VALUES (now())") == [(1,)]
     wait_until(lambda: run("cron_first", "SELECT 1 FROM cron.job_run_details WHERE return_message = 'INSERT 0 1'"))
 
+    run("cron_first", "GRANT EXECUTE ON FUNCTION cron.alter_job TO PUBLIC")
     run("defaultdb", "CREATE DATABASE cron_cloned TEMPLATE cron_first")
     run("defaultdb", "ALTER DATABASE cron_first SET cron.launch_active_jobs = on")
     run("defaultdb", f"BACKUP DATABASE cron_first INTO '{tmp_path}/backup'")
@@ -42,7 +45,8 @@ def test_jobs_run_and_no_copy_repeats_them_in_the_original(cluster: ProcessClust
         connection.execute("SELECT cron.schedule('@yearly', 'SELECT 1')")
         assert re.findall(r"paused: ALTER DATABASE (\w+) SET", str(connection.notices)) == ["cron_loaded", "cron_restored", "cron_loaded"]
     script = subprocess.check_output([programs / "pg_dump", f"postgresql://{server}/cron_first"])
-    assert b"GRANT" not in script
+    assert re.findall(rb"(?m)^(GRANT|REVOKE) ALL ON \w+ ([\w.]+)", script) == [(b"GRANT", b"cron.alter_job")]
+    assert script.count(b"GRANT") == 1
     subprocess.check_output([programs / "psql", "-Xv", "ON_ERROR_STOP=1", f"postgresql://{server}/cron_piped"], input=script)
 
     refused = "SELECT 1 FROM cron.job_run_details WHERE return_message ~ 'has pg_cron itself'"
@@ -55,5 +59,6 @@ def test_jobs_run_and_no_copy_repeats_them_in_the_original(cluster: ProcessClust
     wait_until(lambda: run("cron_restored", "TABLE ticks"))
     for name in ("cron_first", *COPIES):
         assert run(name, "SELECT jobname, cron.schedule('@yearly', 'SELECT 1') > 1 FROM names WHERE jobname = 'tick'") == [("tick", True)]
+        assert run(name, PRIVILEGES) == [(False, ["alter_job"])]
         run(name, "DROP EXTENSION pg_cron CASCADE")
         run("defaultdb", f"DROP DATABASE {name} WITH (FORCE)")

@@ -5,10 +5,16 @@ from typing import Any
 import pytest
 import trio
 
+from dsdb.backup.old_statements import without_former_cron_grants
 from dsdb.jobs import cron_jobs, cron_tables
+from dsdb.sql.catalog.catalog_rows import read_table
+from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.ddl import extension_scripts
 from dsdb.sql.errors import SqlError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import quoted_text
+from dsdb.storage import formats
 from tests.jobs.test_row_ttl import on_one_node, run
 from tests.node.hosts import Host
 
@@ -70,6 +76,7 @@ async def test_users_reach_only_their_own_jobs(host: Host) -> None:
     cases = [
         ("ann", "SELECT cron.schedule('n', '@daily', 'a')", [(2,)]),
         ("ann", "SELECT cron.schedule('n', '0 0 $ * *', 'b')", [(2,)]),
+        ("root", "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA cron TO ann; GRANT UPDATE ON cron.job TO ann", []),
         ("ann", "SELECT cron.alter_job(2, active := false); SELECT command, active FROM cron.job", [("b", False)]),
         ("ann", "UPDATE cron.job SET command = 'c' RETURNING jobid", [(2,)]),
         ("ann", "DELETE FROM cron.job_run_details RETURNING 1", []),
@@ -100,6 +107,59 @@ async def test_users_reach_only_their_own_jobs(host: Host) -> None:
         ("ann", "CREATE EXTENSION pg_cron", "42501"),
     ]
     assert [(text, found) for user, text, expected in cases if (found := await as_user(host, user, text)) != expected] == []
+
+
+async def check_privileges(host: Host) -> None:
+    """Check that PUBLIC has the privileges of the original, and that GRANT and REVOKE change them."""
+    insert = "INSERT INTO cron.job (schedule, command) VALUES ('@daily', 'a')"
+    wrapper = "CREATE FUNCTION mine() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS $$ SELECT cron.schedule('@daily', 'b') $$"
+    cases = [
+        ("ann", "SELECT cron.schedule('n', '@restart', 'a'), cron.schedule('0 0 31 2 *', 'a')", [(1, 2)]),
+        *[("ann", text, "42501") for text in (insert, "UPDATE cron.job SET command = 'b'", "DELETE FROM cron.job")],
+        ("ann", "SELECT nextval('cron.jobid_seq')", "42501"),
+        ("ann", "SELECT cron.alter_job(1, active := false)", "42501"),
+        ("ann", "SELECT cron.schedule_in_database('n', '@daily', 'a', 'defaultdb')", "42501"),
+        ("ann", f"DO $$ BEGIN PERFORM cron.unschedule(2); {insert}; END $$", "42501"),
+        ("ann", f"DO $$ BEGIN PERFORM cron.unschedule(9); EXCEPTION WHEN OTHERS THEN {insert}; END $$", "42501"),
+        ("ann", "SELECT cron.unschedule(2), has_table_privilege('cron.job', 'INSERT')", [(True, False)]),
+        ("ann", wrapper, []),
+        ("root", "SELECT mine(); SELECT username FROM cron.job WHERE command = 'b'", [("ann",)]),
+        ("root", "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA cron FROM PUBLIC; REVOKE ALL ON cron.job FROM PUBLIC", []),
+        ("ann", "SELECT cron.schedule('@daily', 'a')", "42501"),
+        ("root", "GRANT EXECUTE ON FUNCTION cron.schedule(text, text), cron.alter_job TO PUBLIC", []),
+        ("ann", "SELECT cron.alter_job(1, active := false); SELECT cron.schedule('@daily', 'a')", [(4,)]),
+        ("ann", insert, "42501"),
+        ("root", "GRANT INSERT ON cron.job TO PUBLIC; GRANT USAGE ON cron.jobid_seq TO PUBLIC", []),
+        ("ann", insert, []),
+    ]
+    assert [(text, found) for user, text, expected in cases if (found := await as_user(host, user, text)) != expected] == []
+
+
+@on_one_node
+async def test_the_privileges_are_those_of_the_original(host: Host) -> None:
+    await run(host, SETUP)
+    await check_privileges(host)
+
+
+@on_one_node
+async def test_the_privileges_that_the_last_release_stored_are_corrected(host: Host) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(extension_scripts, "REVISION_SINCE", formats.CLUSTER + 1)
+        await run(host, SETUP)
+    [table_id] = [each.table_id for each in host.parts.leases.newest.tables(FIRST_DATABASE_ID) if each.name == "job"]
+    [stored] = (await read_table(host.parts.services.begin(), table_id)).grants
+    assert stored.rights & Right.INSERT, "the last release needs this"
+    await check_privileges(host)
+
+
+@on_one_node
+async def test_a_job_whose_date_never_comes_leaves_the_others_alone(host: Host) -> None:
+    await run(host, "CREATE EXTENSION pg_cron; SELECT cron.schedule(s, 'SELECT 1') FROM unnest('{0 0 31 2 *,2 seconds}'::text[]) s")
+    await trio.sleep(5)
+    assert await run(host, "SELECT DISTINCT jobid FROM cron.job_run_details") == [(2,)]
+    await run(host, "SELECT cron.alter_job(1, '1 second')")
+    await trio.sleep(4)
+    assert await run(host, "SELECT DISTINCT jobid FROM cron.job_run_details ORDER BY 1") == [(1,), (2,)]
 
 
 @pytest.mark.long
@@ -161,7 +221,7 @@ async def test_loaded_jobs_wait_until_a_superuser_resumes_them(host: Host) -> No
         await run(host, "SELECT cron.schedule('@daily', '')")
     assert missing.value.hint == "Run CREATE EXTENSION pg_cron first."
     await run(host, SETUP)
-    await run(host, "ALTER DATABASE defaultdb OWNER TO ann")
+    await run(host, "ALTER DATABASE defaultdb OWNER TO ann; GRANT INSERT ON cron.job TO ann; GRANT USAGE ON cron.jobid_seq TO ann")
     await trio.sleep(2)
     load, stored = "INSERT INTO cron.job VALUES ({}, '{}', 'SELECT 1')", "SELECT unnest(setconfig) FROM pg_db_role_setting"
     cases = [
@@ -183,3 +243,9 @@ async def test_loaded_jobs_wait_until_a_superuser_resumes_them(host: Host) -> No
     await run(host, "ALTER DATABASE defaultdb SET cron.launch_active_jobs = on")
     await trio.sleep(4.5)
     assert await outcomes(host) == {"unscheduled": cron_tables.INTERRUPTED, "SELECT 1": "1 row"}
+
+
+def test_a_dump_of_the_last_release_does_not_let_everyone_write_jobs() -> None:
+    former, own = "GRANT SELECT, INSERT, UPDATE, DELETE ON TABLE cron.job TO PUBLIC", "GRANT USAGE ON SCHEMA cron TO ann"
+    assert without_former_cron_grants([own, former, "GRANT SELECT, USAGE ON SEQUENCE cron.jobid_seq TO PUBLIC"]) == (own,)
+    assert former in without_former_cron_grants(["REVOKE ALL ON TABLE cron.job FROM PUBLIC", former])

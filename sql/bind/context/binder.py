@@ -79,7 +79,7 @@ class StatementBinder:
         self.session = session
         self.database: DatabaseDescriptor = current_database(catalog, session)
         self.names = names_of(catalog, session)
-        self.access = Access(catalog, session.current_user)
+        self.access = Access(catalog, session.current_user, None, session.settings.extension_schema_id)
         if session.current_user == session.user:
             self.access.check_database(self.database)
         self.parameter_types = ParameterTypes(declared)
@@ -114,7 +114,7 @@ class StatementBinder:
         binder.catalog = catalog
         binder.names = names_of(catalog, self.session)
         binder.context = copy(self.context)
-        binder.access = binder.context.access = Access(catalog, self.session.current_user)
+        binder.access = binder.context.access = Access(catalog, self.session.current_user, None, self.session.settings.extension_schema_id)
         binder.context.settings = partial(_session_values, self.session, binder.names)
         binder.context.find_type, binder.context.names = partial(_find_type, binder.names, binder.access), binder.names
         return binder

@@ -16,6 +16,8 @@ from dsdb.sql.types.styles.formats import Formats
 class SessionSettings(Protocol):
     """The values of a session's settings."""
 
+    extension_schema_id: int
+
     def __getitem__(self, name: str, /) -> str: ...
 
     @property

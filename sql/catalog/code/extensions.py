@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import ClassVar, NamedTuple, Protocol
 
 from dsdb.sql.catalog.code.member import Member
-from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 
 _OPTIONAL_FROM = (1 << 28) - 1_024
 """The least oid of an extension that is not built in.  No table reaches it: clients join pg_description by the oid alone."""
@@ -45,11 +45,19 @@ class Extension(NamedTuple):
     """The schema of its stored objects, if it has any."""
     public_rights: tuple[tuple[str, Right], ...] = ()
     """The privileges that PUBLIC gets on its relations, by their names."""
+    private_routines: tuple[str, ...] = ()
+    """The names of its functions that PUBLIC may not call."""
 
     @property
     def is_built_in(self) -> bool:
         """Whether each new database has it, in PostgreSQL too if it exists there."""
         return self.oid < _OPTIONAL_FROM
+
+    def first_grants(self, name: str, *, is_routine: bool) -> tuple[Grant, ...]:
+        """Return the grants with which one of its stored objects is installed."""
+        if is_routine:
+            return () if name in self.private_routines else (Grant(PUBLIC_ID, Right.EXECUTE),)
+        return tuple([Grant(PUBLIC_ID, rights) for relation, rights in self.public_rights if relation == name])
 
 
 class ExtensionDescriptor(Member, frozen=True, kw_only=True):
@@ -63,6 +71,8 @@ class ExtensionDescriptor(Member, frozen=True, kw_only=True):
     is_in_catalog: bool = False
     member_ids: tuple[int, ...] = ()
     """Its stored objects.  They are dropped with it, and dumps have only their rows and privileges."""
+    revision: int = 0
+    """Of its stored objects (`released.cron_privileges`)."""
 
 
 class _Members(Protocol):
@@ -92,11 +102,12 @@ PG_CRON = Extension(
     since=6,
     schema="cron",
     public_rights=(
-        ("job", Right.SELECT | Right.INSERT | Right.UPDATE | Right.DELETE),
+        ("job", Right.SELECT),
         ("job_run_details", Right.SELECT | Right.DELETE),
-        ("jobid_seq", Right.SELECT | Right.USAGE),
+        ("jobid_seq", Right.SELECT),
         ("runid_seq", Right.SELECT),
     ),
+    private_routines=("alter_job", "schedule_in_database"),
 )
 CRON_LAUNCHES, CRON_ZONE = "cron.launch_active_jobs", "cron.timezone"
 """Its settings.  Only databases have them."""

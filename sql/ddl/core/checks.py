@@ -28,6 +28,7 @@ from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, named_types_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
+from dsdb.sql.catalog.released import cron_privileges
 from dsdb.sql.catalog.rights import Access, denied, has_only_root, role_ids
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
@@ -79,6 +80,20 @@ def check_changes(editor: CatalogEditor, session: SessionState) -> None:
             _check_new(new, access, editor)
             editor.changes[key] = (None, _owned(new, _owner_of_its_table(new, editor) or access.role, editor.catalog))
     check_dependencies(editor, access)
+    _store_cron_privileges(editor)
+
+
+def _store_cron_privileges(editor: CatalogEditor) -> None:
+    """Store the corrected privileges of pg_cron with the first change of one.  Otherwise the next load would undo a GRANT to PUBLIC."""
+    for key, (old, new) in list(editor.changes.items()):
+        if not isinstance(new, TableDescriptor | SequenceDescriptor | Member) or getattr(old, "grants", new.grants) == new.grants:
+            continue
+        extension = fixed_extension(editor.catalog, new.database_id, PG_CRON)
+        if extension is not None and not extension.revision and key[1] in extension.member_ids:
+            for member in cron_privileges.members_of(editor.catalog, extension):
+                if key_of(member) not in editor.changes:
+                    editor.put(cron_privileges.corrected(member))
+            editor.put(msgspec.structs.replace(extension, revision=cron_privileges.REVISION))
 
 
 def _check_cron_member(old: AnyDescriptor | None, new: TableDescriptor | SchemaDescriptor, catalog: Catalog) -> None:

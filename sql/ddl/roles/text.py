@@ -6,6 +6,7 @@ Not here: the roles themselves, which belong to the cluster.
 from collections.abc import Iterator, Sequence
 
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.extensions import Extension
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.roles import ROOT_ID, Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
@@ -15,15 +16,21 @@ from dsdb.sql.ddl.tables.policies import grantee_name
 from dsdb.sql.text.names import quoted_name
 
 
-def rights_texts(each: CatalogObject) -> Iterator[tuple[str | None, str]]:
-    """Yield the statements that give a new object the owner and grants of one, each with the role that it names, None for PUBLIC."""
+def rights_texts(each: CatalogObject, extension: Extension | None = None) -> Iterator[tuple[str | None, str]]:
+    """Yield the statements that give a new object the owner and grants of one, each with the role that it names, None for PUBLIC.
+
+    extension: creates the object.
+    """
     catalog = each.place.catalog
+    first = each.FIRST_GRANTS
+    if extension is not None:
+        first = extension.first_grants(each.name, is_routine=each.LISTED_IN == "pg_proc")
     if each.has_own_owner and each.owner_id != ROOT_ID:
         owner = grantee_name(each.owner_id or ROOT_ID, catalog)
         yield owner, f"ALTER {each.sql_name()} OWNER TO {quoted_name(owner or '')}"
-    if each.grants != each.FIRST_GRANTS:
+    if each.grants != first:
         named = each.sql_name(for_grant=True)
-        if each.FIRST_GRANTS:
+        if first:
             yield None, f"REVOKE ALL ON {named} FROM PUBLIC"
         columns = {column.column_id: column.name for column in each.desc.columns} if isinstance(each, Table) else {}
         yield from grant_texts(named, each.grants, catalog, columns)

@@ -82,9 +82,9 @@ def access_list(
     return tuple(items) if column_id else (f"{owner}={letters}/{owner}", *items)
 
 
-def object_list(view: CatalogView, kind: str, target: CatalogObject) -> tuple[str, ...] | None:
+def object_list(view: CatalogView, kind: str, target: CatalogObject, *, is_always: bool = False) -> tuple[str, ...] | None:
     """Do the same as `access_list` for an object on which PUBLIC has rights by default.  As in PostgreSQL, these come first."""
-    if target.grants == target.FIRST_GRANTS:
+    if target.grants == target.FIRST_GRANTS and not is_always:
         return None
     owner_id = view.database.owner_id if target.owner_id is None else target.owner_id
     return tuple(sorted(access_list(view, kind, owner_id, target.grants, is_always=True) or (), key=lambda item: not item.startswith("=")))

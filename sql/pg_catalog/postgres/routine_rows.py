@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from dsdb.sql.bind.definitions.deparse.display import Display
+from dsdb.sql.catalog.code.extensions import PG_CRON, fixed_extension
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import LanguageEntry
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
@@ -83,7 +84,7 @@ def _routine_row(view: CatalogView, routine: RoutineDescriptor) -> Fields:
         "prosrc": routine.source,
         "prosqlbody": standard_body_text(routine, view.display()),
         "proconfig": tuple([f"{name}={value}" for name, value in shown_settings(routine)]) or None,
-        "proacl": object_list(view, "f", Routine(view.place, routine)),
+        "proacl": object_list(view, "f", Routine(view.place, routine), is_always=_was_private(view, routine)),
     }
 
 
@@ -155,3 +156,9 @@ ROUTINE_FUNCTIONS: Mapping[str, Callable[..., object]] = {
     "pg_get_functiondef": _by_oid(create_routine_text, _no_definition),
 }
 """By name."""
+
+
+def _was_private(view: CatalogView, routine: RoutineDescriptor) -> bool:
+    """Tell whether an extension has installed a function without privileges for PUBLIC.  pg_dump would skip its list if it were NULL."""
+    extension = fixed_extension(view.catalog, routine.database_id, PG_CRON) if routine.name in PG_CRON.private_routines else None
+    return extension is not None and routine.routine_id in extension.member_ids

@@ -68,16 +68,18 @@ def initial_privilege_rows(view: CatalogView) -> Rows:
         place: Fields = {"objoid": oid, "classoid": CATALOG_TABLES["pg_namespace"].table_id}
         yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": access_list(view, "n", owner_id, _USAGE)}
     for each in view.members(ExtensionDescriptor):
-        for relation in _relations_of(each, view):
-            grants = [
-                Grant(role_id=PUBLIC_ID, rights=rights) for name, rights in EXTENSIONS[each.name].public_rights if name == relation.name
-            ]
+        extension = EXTENSIONS[each.name]
+        for routine in [found for found in _members_in("pg_proc", each, view) if found.name in extension.private_routines]:
+            place = {"objoid": object_oid(routine.object_id), "classoid": CATALOG_TABLES["pg_proc"].table_id}
+            yield place | {"privtype": "e", "initprivs": access_list(view, "f", ROOT_ID, (), is_always=True)}
+        for relation in _members_in("pg_class", each, view):
+            grants = extension.first_grants(relation.name, is_routine=False)
             place = {"objoid": object_oid(relation.object_id), "classoid": CATALOG_TABLES["pg_class"].table_id}
             yield place | {"privtype": "e", "initprivs": access_list(view, "r" if relation.noun == "table" else "s", ROOT_ID, grants)}
 
 
-def _relations_of(extension: ExtensionDescriptor, view: CatalogView) -> list[CatalogObject]:
-    return [each for each in map(view.object, extension.member_ids) if each is not None and each.LISTED_IN == "pg_class"]
+def _members_in(listing: str, extension: ExtensionDescriptor, view: CatalogView) -> list[CatalogObject]:
+    return [each for each in map(view.object, extension.member_ids) if each is not None and listing == each.LISTED_IN]
 
 
 def database_rows(view: CatalogView) -> Rows:
@@ -237,7 +239,7 @@ def extension_rows(view: CatalogView) -> Rows:
         version = view.postgres.extension_versions.get(each.name, each.extension.version)
         names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": version}
         place: Fields = {"extowner": role_oid(each.desc.owner_id), "extnamespace": view.extension_schema_oid(each.name)}
-        dumped = tuple([object_oid(relation.object_id) for relation in _relations_of(each.desc, view)])
+        dumped = tuple([object_oid(relation.object_id) for relation in _members_in("pg_class", each.desc, view)])
         rows: Fields = {"extconfig": dumped, "extcondition": ("",) * len(dumped)} if dumped else {}
         yield names | place | rows | {"extrelocatable": each.extension.is_relocatable}
 

@@ -1,11 +1,14 @@
 """The user and the settings with which routines and referential actions run: SECURITY DEFINER, and SET clauses.
 
 As in PostgreSQL, a plain SET within a routine outlasts the call, and so does SET LOCAL of a setting without a clause.
+
+The stored functions of an extension stand for code in C.  They keep their caller's role, but need no privileges on the extension's objects.
 """
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
+from dsdb.sql.catalog.code.extensions import PG_CRON, fixed_extension
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.session.commands.settings import change_setting
@@ -27,6 +30,9 @@ def own_settings(execution: Execution, routine: RoutineDescriptor, nesting: Nest
             act_as_owner(execution, routine.owner_id)
         for name, value in routine.settings:
             change_setting(execution, name, value, is_local=True)
+        extension = fixed_extension(execution.catalog, routine.database_id, PG_CRON) if routine.schema_id else None
+        if extension is not None and routine.routine_id in extension.member_ids:
+            session.restore_settings(session.settings.within_extension(routine.schema_id))
         entered = session.settings
         yield
     finally:
@@ -68,5 +74,5 @@ def _after_call(session: SessionState, routine: RoutineDescriptor, before: Setti
     kept = {name: (before if lasting.get(name) == lasted.get(name) else lasting).get(name, "") for name in names}
     identity = {name: before[name] for name in IDENTITY_SETTINGS if has_identity}
     restored = after.with_values(kept | identity, before.role_ids if has_identity else None)
-    restored.lasting = after.lasting
+    restored.lasting, restored.extension_schema_id = after.lasting, before.extension_schema_id
     return restored

@@ -150,7 +150,7 @@ class Execution(msgspec.Struct, eq=False):
     @property
     def access(self) -> Access:
         """The rights of the current user."""
-        return Access(self.catalog, self.session.current_user)
+        return Access(self.catalog, self.session.current_user, None, self.session.settings.extension_schema_id)
 
     def once(self, call: Call, make: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Make a call with an effect, unless an earlier run of the statement has.  Raises OtherCallsError."""

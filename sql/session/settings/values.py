@@ -51,6 +51,8 @@ class Settings(dict[str, str]):
     lasting: "Settings | None" = None
     role_ids = RoleIds()
     roles_version: int | None = None
+    extension_schema_id = 0
+    """While a function of an extension runs: its schema, on whose objects the user then has all privileges.  A SET ends that."""
     holdings: Mapping[str, Holding] = {}
     """The memory of the large values, by name.  It returns when no version of the settings has the value any more."""
 
@@ -69,7 +71,13 @@ class Settings(dict[str, str]):
     def with_roles(self, user: str, role: str, role_ids: RoleIds, version: int) -> "Settings":
         """Return the settings with the names that the same roles have in a version of the catalogue."""
         changed = self.with_values({"session_authorization": user, "role": role}, role_ids)
-        changed.lasting, changed.roles_version = self.lasting, version
+        changed.lasting, changed.roles_version, changed.extension_schema_id = self.lasting, version, self.extension_schema_id
+        return changed
+
+    def within_extension(self, schema_id: int) -> "Settings":
+        """Return the same settings for a function of an extension."""
+        changed = self.with_values({}, None)
+        changed.lasting, changed.extension_schema_id = self.lasting or self, schema_id
         return changed
 
     def with_names_of(self, later: "Settings") -> "Settings":
@@ -85,10 +93,10 @@ class Settings(dict[str, str]):
         return kept
 
     @cached_property
-    def of_plans(self) -> tuple[str, ...]:
+    def of_plans(self) -> tuple[object, ...]:
         """The settings on which the plan of a statement depends."""
         names = ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS, "xmin_type", "allow_nan")
-        return tuple([self[name] for name in (*names, "wide_numerics", "postgres_version")])
+        return (*[self[name] for name in (*names, "wide_numerics", "postgres_version")], self.extension_schema_id)
 
     @cached_property
     def postgres(self) -> PostgresVersion:

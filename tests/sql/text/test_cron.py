@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.text.cron import is_job_schedule, next_run_ms, read_cron
+from dsdb.sql.text.cron import NEVER_MS, is_job_schedule, next_run_ms, read_cron, runs_at_start
 from dsdb.sql.types.times.time_zone import named_zone
 
 
@@ -23,6 +23,7 @@ from dsdb.sql.types.times.time_zone import named_zone
         ("0 0 13 * 5", "2026-12-25 00:00"),
         ("0 0 1-7 * */2", "2027-01-02 00:00"),
         ("0 0 29 2 *", "2028-02-29 00:00"),
+        ("0 0 29 2 */7", "2032-02-29 00:00"),
         *[(text, None) for text in ("0 0 30 2 *", "61 * * * *", "* * * *", "*/0 * * * *", "@never", "0 0 $ * *", "")],
     ],
 )
@@ -49,3 +50,31 @@ def test_jobs_follow_the_clocks_of_their_zone(text: str, times: list[str]) -> No
     moments = [round(datetime.fromisoformat(f"2027-{time}+00:00").timestamp() * 1000) for time in times]
     assert [next_run_ms(text, named_zone("Europe/Berlin"), each, each + 700) for each in moments[:-1]] == moments[1:]
     assert is_job_schedule(text)
+
+
+def test_a_rare_date_is_found() -> None:
+    assert read_cron("0 0 29 2 */7").after(datetime(2088, 3, 1, tzinfo=UTC)) == datetime(2128, 2, 29, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("text", "plain"),
+    [
+        *[(text, None) for text in ("0 0 31 2 *", "0 0 30,31 feb *", "0 22-2 * * *", "0 0 * * sat-sun", "0 0 * dec-jan *")],
+        ("0 0 31 2 mon", "0 0 * 2 mon"),
+        ("0 22-2,5 * * *", "0 5 * * *"),
+        ("0 */5 * * * *", "0 */5 * * *"),
+        ("0 3 * * 1#2", "0 3 * * 1"),
+        ("# at night\n@daily please", "0 0 * * *"),
+        ("005 seconds", "5 seconds"),
+    ],
+)
+def test_jobs_take_all_schedules_of_the_original(text: str, plain: str | None) -> None:
+    zone, now_ms = named_zone("UTC"), 1_800_000_000_000
+    assert is_job_schedule(text)
+    assert next_run_ms(text, zone, now_ms, now_ms) == (NEVER_MS if plain is None else next_run_ms(plain, zone, now_ms, now_ms))
+
+
+def test_jobs_refuse_what_the_original_does() -> None:
+    assert runs_at_start("@restart")
+    texts = ("@restar", "* * * *", "0 0 32 2 *", "0 0 L * *", "0 0 ? * *", "0 0 * * 5L", "0 25-2 * * *", "5 secondc", "60 seconds", "")
+    assert [text for text in texts if is_job_schedule(text)] == []
