@@ -70,6 +70,7 @@ def balance_replicas(context: PlanContext) -> Iterator[None]:
 
     ranked = sorted((weight(store), store.store_id) for store in stores)
     takers = {store.store_id for store in context.takers if store.is_reliable and store.store_id not in context.receiving}
+    takers -= context.view.failed_adds.keys()
     targets = [(fill, context.view.stores[store_id]) for fill, store_id in ranked if store_id in takers]
     for fill, store_id in reversed(ranked):
         if not targets or not context.has_room or fill - targets[0][0] < scale.one + scale.margin:

@@ -20,6 +20,7 @@ import trio
 from dsdb.coordinator.decommission import Decommissions
 from dsdb.coordinator.desired_state import PlacementReader, read_node_states, read_range_settings, write_node_state
 from dsdb.coordinator.events import EventSink
+from dsdb.coordinator.failed_adds import FailedAdds
 from dsdb.coordinator.load.balancer import LoadBalancer
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of, lease_target
 from dsdb.coordinator.plan import steps
@@ -132,6 +133,7 @@ class Coordinator:
         """Range whose last move failed → end of its back-off, and its length in seconds."""
         self._failures: dict[RangeId, str] = {}
         """Range whose last move failed → the reason."""
+        self._failed_adds = FailedAdds()
         self._planned_version = -1
         self._planned_at = 0.0
         self._must_replan = True
@@ -236,6 +238,8 @@ class Coordinator:
     async def _plan(self, view: ClusterView) -> float:
         """Plan and begin moves if anything has changed since the last plan.  Return the longest pause before the next round."""
         now = self._clock.now()
+        if (failing := self._failed_adds.failing(now)) != view.failed_adds:
+            view.failed_adds, self._must_replan = failing, True
         has_rested = any(self._planned_at < until <= now for until, _ in self._backoffs.values())
         if view.version == self._planned_version and not self._must_replan and not has_rested:
             return UNDERWAY_INTERVAL_S if self._underway else INTERVAL_S
@@ -276,6 +280,8 @@ class Coordinator:
             if reason is not None and isinstance(move, ChangeReplicas) and await self._completes_later(move):
                 reason = None
             reason = reason or await self._confirm(move)
+            if isinstance(move, ChangeReplicas):
+                self._failed_adds.note([target.store_id for target in move.add], self._clock.now(), is_done=reason is None)
             if reason is not None:
                 self._events.record(kind, range_id, f"{move}: {reason}", is_done=False)
                 self._failures[range_id] = reason

@@ -9,7 +9,7 @@ Invariants:
 """
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import combinations
 
 import msgspec
@@ -245,6 +245,7 @@ class PlanContext:
         may_wait: bool = False,
         at_once: int = 1,
         replaces_dead: bool = False,
+        avoids_failing: bool = False,
     ) -> tuple[StoreView | None, bool]:
         """Choose a store for a new replica of a range.  Return it, or None if none is free now, and whether one may be free later.
 
@@ -252,7 +253,8 @@ class PlanContext:
         then the least busy; then the most reliable; then the emptiest.
         must_lead: choose only among stores that meet the lease preference;
         may_wait: choose none while a store with less misfit is busy or not yet reliable;
-        at_once: a store that receives so many replicas is busy; replaces_dead: a new or slow store will do if no reliable one fits.
+        at_once: a store that receives so many replicas is busy; replaces_dead: a new or slow store will do if no reliable one fits;
+        avoids_failing: choose only among the stores that have failed least often to get a replica.
         """
         hosts = {store.host for store in kept}
         members = {member.store_id for member in range_view.desc.voters}
@@ -262,12 +264,15 @@ class PlanContext:
         needs_reliable = len(members) >= REPLICAS and not replaces_dead
         mates = {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)} - members
         fits: list[Misfit] = []
-        for store in self.takers + self._last_resorts if replaces_dead else self.takers:
+
+        def is_allowed(store: StoreView) -> bool:
+            return store.store_id not in members and store.host not in hosts and placement.allows(store.locality)
+
+        candidates: Iterable[StoreView] = filter(is_allowed, self.takers + self._last_resorts if replaces_dead else self.takers)
+        for store in self._least_failing(list(candidates)) if avoids_failing and self.view.failed_adds else candidates:
             if store.why_slow and fits:
                 break
             store_id = store.store_id
-            if store_id in members or store.host in hosts or not placement.allows(store.locality):
-                continue
             if must_lead and not placement.prefers(store.locality):
                 continue
             fits.append(_misfit_beside(placement, store, kept) if self.has_localities else (0, 0))
@@ -283,6 +288,11 @@ class PlanContext:
                     break
         is_busy = best is not None and self.receiving[best.store_id] >= at_once
         return None if best is None or is_busy or (may_wait and min(fits) < best_key[0]) else best, bool(fits)
+
+    def _least_failing(self, stores: Sequence[StoreView]) -> list[StoreView]:
+        failures = [self.view.failed_adds.get(store.store_id, 0) for store in stores]
+        least = min(failures, default=0)
+        return [store for store, count in zip(stores, failures) if count == least]
 
 
 def _doubt(store: StoreView) -> int:

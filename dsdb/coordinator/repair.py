@@ -10,6 +10,7 @@ A voter is lost if its store is dead, its node is being decommissioned, or the p
 Invariants:
 - A replacement is added before the old voter goes.  No move lowers the number of good voters or leaves a range without a live quorum.
 - Misplaced voters stay while the placement allows too few stores.  New replicas only go to allowed stores.
+- A store that keeps failing to get replicas is chosen only if no other one is allowed.
 - A range without a leaseholder or without a quorum is left alone, because no change would be safe.
 - If there is no store for a third replica, the replica on a dead store stays.  It may come back, and two voters tolerate no failure either.
 """
@@ -206,10 +207,17 @@ class _Repair:
         added: list[StoreView] = []
         for _ in range(1 if is_replacing else missing):
             store, is_possible = context.best_store(
-                self.range_view, self.good + added, self.placement, may_wait=may_wait, at_once=at_once, replaces_dead=replaces_dead
+                self.range_view,
+                self.good + added,
+                self.placement,
+                may_wait=may_wait,
+                at_once=at_once,
+                replaces_dead=replaces_dead,
+                avoids_failing=True,
             )
             self.is_possible = self.is_possible or is_possible
-            if store is None:
+            # A change fails as a whole.  So it takes a failing store along only if it would not be safe without one.
+            if store is None or (added and store.store_id in context.view.failed_adds and context.is_safe(self.range_view, add=added)):
                 break
             added.append(store)
         can_move = context.has_room and context.sending[self.leaseholder.store_id] < at_once

@@ -165,6 +165,8 @@ class ClusterView:
         """Ranges whose lease has just moved → load before the move (requests and written bytes per second), which counts as the least."""
         self.behind: frozenset[tuple[RangeId, StoreId]] = frozenset()
         """The replicas on live stores that are too far behind to get a lease."""
+        self.failed_adds: dict[StoreId, int] = {}
+        """Stores that keep failing to get a replica, and how often they have (`failed_adds`)."""
         self.faulty: set[RangeId] = set()
         """Ranges that need repair, as far as plans have found."""
         self.groups: dict[RangeId, tuple[RangeId, ...]] = {}
