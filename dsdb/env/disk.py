@@ -68,6 +68,8 @@ AVERAGE_SHARE = 1 / 32
 """Weight of the latest call in that average.  On a busy machine single calls wait some milliseconds for a processor, not for the disk."""
 STALL_S = 0.025
 """A call that takes longer has stalled."""
+SLOW_S = 0.01
+"""The disk counts as slow while calls take longer than this on average."""
 PROMPT_CALLS_MIN = 32
 """Number of consecutive calls without a stall before one may run in the loop."""
 
@@ -95,6 +97,7 @@ class DiskThread:
         self._average_s = 0.0
         self._gross_average_s = 0.0
         """The same, including waits for a processor.  While it is low, these are not measured."""
+        self._calls = 0
         self._waits = ProcessorWaits()
         self._loop_thread = 0
         """The thread that wants to run calls itself, if there is one."""
@@ -112,6 +115,12 @@ class DiskThread:
         assert job.result is not None
         result: T = job.result.unwrap()
         return result
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether recent calls took so long that a few of them in the event loop would stall it."""
+        # The average begins at zero, and a new node gets its replicas after a few calls.
+        return self._average_s > SLOW_S * (1 - (1 - AVERAGE_SHARE) ** self._calls)
 
     async def _run(self, job: _Job) -> None:
         poller = current_poller()
@@ -144,6 +153,7 @@ class DiskThread:
             if took_s > PROMPT_S:
                 took_s = max(took_s - (sum(map(self._waits.seconds_of, threads)) - queued_s), 0.0)
             self._average_s += AVERAGE_SHARE * (min(took_s, STALL_S) - self._average_s)
+            self._calls += 1
             self._prompt_calls = self._prompt_calls + 1 if took_s <= STALL_S else 0
 
     def close(self) -> None:

@@ -314,6 +314,10 @@ class MemoryEngine(_MemoryReader):
         finally:
             snapshot.release()
 
+    def ingests_in_place(self) -> bool:
+        """Return True."""
+        return True
+
     def stage_file(self, family: Family, name: str) -> MemoryFile:
         """Begin a file for `ingest`."""
         self._require()

@@ -185,6 +185,9 @@ class Engine(Reader, Protocol):
     def stream(self, family: Family, start: bytes, end: bytes, chunk_bytes: int) -> Iterator[KeysAndValues]:
         """Read [start, end) in the state at this call, without filling caches.  A chunk ends once its values have `chunk_bytes`."""
 
+    def ingests_in_place(self) -> bool:
+        """Tell whether `ingest` takes a file without copying it.  Otherwise it holds the GIL for the whole copy."""
+
     def stage_file(self, family: Family, name: str) -> FileWriter:
         """Begin a table file for `ingest`."""
 

@@ -50,7 +50,7 @@ from dsdb.storage.engine.rocksdb_options import (
     family_options,
 )
 from dsdb.storage.engine.rocksdb_reads import bounded_by, read_onwards
-from dsdb.storage.engine.rocksdb_staging import FOLDER, RocksFileWriter, ingest_files, remove_files
+from dsdb.storage.engine.rocksdb_staging import FOLDER, RocksFileWriter, has_hard_links, ingest_files, remove_files
 from dsdb.storage.engine.rocksdb_state import State
 from dsdb.storage.engine.write_back import STEP_S, WriteBack
 from dsdb.storage.errors import (
@@ -453,6 +453,10 @@ class RocksEngine:
                 yield rows
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
+
+    def ingests_in_place(self) -> bool:
+        """Tell whether the file system has hard links."""
+        return has_hard_links(self._directory / FOLDER)
 
     def stage_file(self, family: Family, name: str) -> RocksFileWriter:
         """Begin a table file for `ingest`."""

@@ -2,10 +2,10 @@
 
 Invariants:
 - A finished file is durable, and stays until it is removed.  RocksDB gets a second link to it, so an ingestion can be repeated.
+- On a file system without hard links, RocksDB copies the file instead.  That holds the GIL, so callers stage no new files there.
 """
 
 import os
-import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -72,12 +72,13 @@ class RocksFileWriter:
 def ingest_files(family: rocksdict.Rdict, paths: Sequence[Path]) -> bool:
     """Add finished files to a column family.  Return False if its memtables must be flushed first."""
     options = rocksdict.IngestExternalFileOptions()
-    options.set_move_files(True)
     options.set_allow_blocking_flush(False)
     with _storage_errors():
-        links = [str(_second_link(path)) for path in paths]
+        links = [_second_link(path) for path in paths]
+        # To move a file, RocksDB links it.  It falls back to a copy only after some of the errors by which a file system refuses that.
+        options.set_move_files(can_move := all(links))
         try:
-            family.ingest_external_file(links, options)
+            family.ingest_external_file([str(each) for each in (links if can_move else paths)], options)
         except Exception as error:  # rocksdict raises bare Exception
             if "requires flush" not in str(error):
                 raise
@@ -85,16 +86,30 @@ def ingest_files(family: rocksdict.Rdict, paths: Sequence[Path]) -> bool:
     return True
 
 
-def _second_link(path: Path) -> Path:
+def _second_link(path: Path) -> Path | None:
+    """Return a new hard link to a file; None if the file system refuses it."""
+    if not path.exists():
+        raise CorruptionError(f"the staged file {path} is missing")
     link = path.with_suffix(".link")
     link.unlink(missing_ok=True)
     try:
         link.hardlink_to(path)
-    except FileNotFoundError:
-        raise CorruptionError(f"the staged file {path} is missing") from None
-    except OSError:  # some file systems have no links
-        shutil.copyfile(path, link)
+    except OSError:
+        return None
     return link
+
+
+def has_hard_links(folder: Path) -> bool:
+    """Tell whether a folder for staged files can have hard links now."""
+    probe = folder / "probe"
+    try:
+        folder.mkdir(exist_ok=True)
+        probe.touch()
+        return _second_link(probe) is not None
+    except OSError:
+        return False
+    finally:
+        remove_files(folder, probe.name)
 
 
 def remove_files(folder: Path, prefix: str) -> None:

@@ -406,6 +406,11 @@ class RaftLoop:
             self.schedule()
             await trio.sleep(self._context.config.stall_backoff_s)
 
+    @property
+    def has_slow_syncs(self) -> bool:
+        """Whether the event loop should make no sync itself, even a rare one."""
+        return isinstance(self._disk, DiskThread) and self._disk.is_slow
+
     async def run_blocking(self, call: Callable[[], None]) -> None:
         """Run a long call of the engine in a thread for which no sync of the log waits.  Simulations have no threads."""
         await (trio.to_thread.run_sync(call) if isinstance(self._disk, DiskThread) else self._disk.run(call))

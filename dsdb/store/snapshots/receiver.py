@@ -139,7 +139,9 @@ class SnapshotReceiver:
                 self._drop_silent(self._context.config.snapshot_patience_s, count_max=1)
             if range_id in self._in_progress or len(self._in_progress) >= self._context.config.snapshot_receivers_max:
                 raise TransportError(f"store {self._context.store_id} takes no Raft snapshot of range {range_id} now")
-            partial = self._partials[range_id] = Staging(self._context, header, self._write, self._loop.run_blocking)
+            # An ingestion holds the GIL, so no thread could take its syncs, or its copy of the file, off the event loop.
+            may_ingest = not self._loop.has_slow_syncs and self._context.engine.ingests_in_place()
+            partial = self._partials[range_id] = Staging(self._context, header, self._write, self._loop.run_blocking, may_ingest=may_ingest)
             self._in_progress.add(range_id)
             if (replica := self._replicas.get(range_id)) is not None and replica.damage is not None:
                 # Stop applying, because a Raft snapshot cannot replace a newer state.

@@ -34,8 +34,15 @@ class Staging:
     """The received part of one Raft snapshot."""
 
     def __init__(
-        self, context: StoreContext, header: SnapshotHeader, write: Callable[[WriteBatch], Awaitable[None]], run_blocking: RunBlocking
+        self,
+        context: StoreContext,
+        header: SnapshotHeader,
+        write: Callable[[WriteBatch], Awaitable[None]],
+        run_blocking: RunBlocking,
+        *,
+        may_ingest: bool,
     ) -> None:
+        """may_ingest: whether large sections may become table files."""
         self._context = context
         self._write = write
         self._run_blocking = run_blocking
@@ -48,7 +55,8 @@ class Staging:
         """A stream is delivering chunks."""
         self.heard_at = context.clock.now()
         # Only the senders that sum CRCs send the keys of blocks in order.
-        self._sections = [each for each in sections(header.descriptor.span) if header.sums_crcs and each.family is not Family.INDEX]
+        has_files = may_ingest and header.sums_crcs
+        self._sections = [each for each in sections(header.descriptor.span) if has_files and each.family is not Family.INDEX]
         """Those that may become files."""
         self._section: Section | None = None
         """That of the last chunk, if it is one of them."""
