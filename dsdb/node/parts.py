@@ -368,6 +368,9 @@ class NodeParts:
         """Create the parts by which statements and operators change the cluster."""
         self.audit = AuditLog(self._config.store, self.identity.node_id, lambda: self._clock.wall_ms() * 1000)
         self.cluster_settings = ClusterSettings(
+            node_id=self.identity.node_id,
+            directory=self.directory,
+            peers=self.peers,
             router=self.router,
             transactions=self.transactions,
             store=self.store,

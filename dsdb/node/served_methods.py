@@ -14,6 +14,7 @@ from dsdb.node.cluster.joining import CATALOG_RENEW, JOIN, MEET, serve_catalog_r
 from dsdb.node.cluster.machine_reports import HEALTH, METRICS, serve_health, serve_metrics
 from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES
 from dsdb.node.cluster.range_descriptions import LED_RANGES
+from dsdb.node.cluster.read_settings import READ_SETTINGS
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
 from dsdb.node.cluster.steering import RANGE_NOTES, SCATTER, UNDERWAY
 from dsdb.node.foreground import FOREGROUND
@@ -70,6 +71,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(UNDERWAY, parts.steering.serve_underway)
     registry.serve_calls(RANGE_NOTES, parts.steering.serve_range_notes)
     registry.serve_calls(SCATTER, parts.steering.serve_scatter)
+    registry.serve_calls(READ_SETTINGS, parts.cluster_settings.serve_changed)
     registry.serve_calls(NODES, parts.administration.serve_nodes)
     registry.serve_calls(SET_NODE_STATE, parts.administration.serve_set_node_state)
     registry.serve_calls(RECOVERY_STATE, parts.recovery.serve_state)

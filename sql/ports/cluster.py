@@ -540,3 +540,6 @@ class ClusterSteering(Protocol):
 
     async def change_setting(self, name: str, value: float | None) -> None:
         """Change a cluster setting; None restores its default."""
+
+    async def spread_settings(self) -> None:
+        """Wait until the nodes follow the cluster settings that the caller has stored itself."""

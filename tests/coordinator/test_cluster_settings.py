@@ -12,6 +12,7 @@ from dsdb.coordinator.plan_context import Settings
 from dsdb.env import Address
 from dsdb.jobs import table_statistics, version_holds
 from dsdb.kv.shortcuts import Shortcuts
+from dsdb.node.cluster.read_settings import SPREAD_S
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SettingKind
@@ -22,6 +23,9 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.store.maintenance.folding import RowPagePolicy
 from dsdb.store.reports import cold_ranges
 from dsdb.store.store_config import StoreConfig
+from tests.jobs.test_row_ttl import run
+from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.sim.simulated_time import freezer
 
 
 def test_defaults_match_the_modules_that_use_them() -> None:
@@ -130,3 +134,26 @@ async def execute(node: Node, text: str) -> None:
     assert node.parts is not None
     (statement,) = node.parts.executor.prepare(text)
     await node.parts.executor.run(SessionState(), statement, [])
+
+
+def test_all_nodes_follow_a_statement_when_it_returns(tmp_path: Path) -> None:
+    async def body(hosts: Hosts) -> None:
+        source = await hosts.start(Host("source", Address("10.0.1.1", 7432), postgres_version="18"))
+        await run(source, f"SET CLUSTER SETTING isolation_mode = 'postgres'; BACKUP CLUSTER INTO '{tmp_path}'")
+        first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        nodes = [first, *[await hosts.start(Host(name, Address(f"10.0.0.{at}", 7432)), first) for at, name in ((2, "b"), (3, "c"))]]
+        await until(lambda: has_replicas(first, {1, 2, 3}))
+        for text, wanted in (
+            (f"RESTORE CLUSTER FROM '{tmp_path}'", {"postgres_version": "18", "isolation_mode": "postgres"}),
+            ("RESET CLUSTER SETTING isolation_mode", {"postgres_version": "18"}),
+        ):
+            await run(nodes[1], text)
+            assert [host.parts.sessions.default_settings for host in nodes] == [wanted] * 3
+        # A node that does not answer delays the statement only for a while.
+        freezer().freeze(nodes[2].task)
+        with trio.fail_after(SPREAD_S + 3):
+            await run(nodes[1], "RESET CLUSTER SETTING postgres_version")
+        freezer().thaw(nodes[2].task)
+        assert first.parts.sessions.default_settings == {}
+
+    simulate(body)

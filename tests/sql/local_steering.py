@@ -75,6 +75,9 @@ class LocalSteering:
     async def settings(self) -> dict[str, float]:
         return self.values
 
+    async def spread_settings(self) -> None:
+        """There are no other nodes."""
+
     async def change_setting(self, name: str, value: float | None) -> None:
         self.values.pop(name, None)
         if value is not None:

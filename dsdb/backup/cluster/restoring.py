@@ -82,6 +82,7 @@ class ClusterRestore:
             await job.begin_commit()
             committed = self._execution.session.note_commit
             self.notices += await self._services.catalogs.change(partial(self._publish, cluster.settings, jobs), committed=committed)
+        await self._services.steering.spread_settings()
         await duties.configure_cluster()
         self.notices += duties.notices
         if (outdated := outdated_duties(chain, moment)) is not None:

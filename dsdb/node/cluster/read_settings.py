@@ -1,9 +1,9 @@
 """Reads the cluster settings every few seconds, and applies them to the parts of this node.
 
-    SET CLUSTER SETTING ─▶ 03 "settings": values by name ─▶ every node, at its next read ─▶ coordinator, store, jobs
+    SET CLUSTER SETTING ─▶ 03 "settings": values by name ─▶ every node, told to read ─▶ coordinator, store, jobs
 
 Invariants:
-- A change takes effect within about READ_S at every node that reaches the system range.  Until then the old value holds.
+- A statement that changes settings returns when every node that it reaches has applied them (`spread`).  Others do so within READ_S.
 - The node that makes a change applies it at once, and a node that starts reads them before it runs a statement (`QuorumCheck`).
 - Values never go back: the result of a read is dropped if a later read or change has been applied meanwhile.
 - Unknown names stay stored, because a newer node may have written them.
@@ -11,6 +11,7 @@ Invariants:
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 
 import msgspec
 import trio
@@ -20,9 +21,12 @@ from dsdb.coordinator import Coordinator
 from dsdb.env.beats import sleep_to_beat
 from dsdb.jobs import Statistics, VersionHolds
 from dsdb.kv.errors import KvError, sentence
-from dsdb.kv.ids import SYSTEM_RANGE
+from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.kv.requests import ScanReply, ScanRequest
+from dsdb.node.cluster.node_directory import Directory
 from dsdb.ranges import Router
+from dsdb.rpc import Method, MethodKind, Peers, RpcError
+from dsdb.rpc.errors import Declined, NotSent
 from dsdb.session import SessionServer
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY, SHORTCUTS, decode_settings
 from dsdb.sql.ports.transactions import RangeUnavailableError, TransactionRetryError
@@ -36,6 +40,8 @@ log = logging.getLogger("dsdb.node")
 
 READ_S = 3.0
 """Time between two reads."""
+SPREAD_S = READ_S + 0.5
+"""Longest wait for other nodes after a change.  By then they have read it by themselves."""
 CHANGE_TRIES = 20
 SESSION_TIMEOUTS = ("idle_in_transaction_session_timeout", "statement_timeout")
 """Session settings in milliseconds whose defaults are cluster settings."""
@@ -46,12 +52,22 @@ _POSTGRES = CLUSTER_SETTINGS["postgres_version"]
 _ENCODE = msgspec.msgpack.Encoder().encode
 
 
+class SettingsChanged(msgspec.Struct, frozen=True, array_like=True):
+    """Tells a node to read the settings.  It sends the same back when it has applied them."""
+
+
+READ_SETTINGS: Method[SettingsChanged, SettingsChanged] = Method(112, "read settings", MethodKind.CALL, SettingsChanged, SettingsChanged)
+
+
 class ClusterSettings:
     """Reads, changes and applies cluster settings.  One for each node."""
 
     def __init__(
         self,
         *,
+        node_id: NodeId,
+        directory: Directory,
+        peers: Peers,
         router: Router,
         transactions: TransactionFactory,
         store: Store,
@@ -61,6 +77,7 @@ class ClusterSettings:
         sessions: Callable[[], SessionServer],
         audit: AuditLog,
     ) -> None:
+        self._node_id, self._directory, self._peers = node_id, directory, peers
         self._router = router
         self._transactions = transactions
         self._store = store
@@ -108,7 +125,7 @@ class ClusterSettings:
             raise RangeUnavailableError(sentence(error.detail)) from error
 
     async def change(self, name: str, value: float | None) -> None:
-        """Store a setting.  None restores the default.  Raises PortError."""
+        """Store a setting, and wait until the nodes follow it.  None restores the default.  Raises PortError."""
         for attempt in range(1, CHANGE_TRIES + 1):
             txn = self._transactions.begin()
             (stored,) = await txn.get([SETTINGS_KEY])
@@ -126,6 +143,33 @@ class ClusterSettings:
             break
         log.info("cluster setting %s is %s", name, "its default" if value is None else value)
         self._use(values, self._next_number())
+        await self.spread()
+
+    async def spread(self) -> None:
+        """Have all nodes apply the stored settings, and wait for that.  A node that is down reads them when it starts."""
+        with trio.move_on_after(SPREAD_S):
+            async with trio.open_nursery() as nursery:
+                for entry in self._directory.entries():
+                    if entry.node_id != self._node_id:
+                        nursery.start_soon(self._tell, entry.node_id)
+                with suppress(RangeUnavailableError):
+                    await self.refresh()
+
+    async def _tell(self, node_id: NodeId) -> None:
+        try:
+            await self._peers.call(node_id, READ_SETTINGS, SettingsChanged(), timeout_s=SPREAD_S)
+        except NotSent:
+            pass
+        except RpcError:
+            await trio.sleep_forever()  # until its next read, which is all that a node of release 0.6 has
+
+    async def serve_changed(self, request: SettingsChanged) -> SettingsChanged:
+        """Apply the settings that another node has changed.  Raises Declined."""
+        try:
+            await self.refresh()
+        except RangeUnavailableError as error:
+            raise Declined(str(error)) from error
+        return request
 
     async def _read(self) -> dict[str, float]:
         reply = await self._router.send(KEY_MIN, lambda _: ScanRequest(SYSTEM_RANGE, point_span(SETTINGS_KEY), None, 1, 1 << 20))

@@ -125,6 +125,7 @@ class Steering:
         self._clock = router.clock
         self.settings = settings.read
         self.change_setting = settings.change
+        self.spread_settings = settings.spread
         self._imports = imports
         self.begin_import = imports.begin
 
