@@ -70,6 +70,7 @@ class TableSource:
         """Open a table and read its schema, but no rows of a streaming source.  Options are as in `adbc_ingest`.  Raises DatabaseError."""
         import pyarrow as pa
 
+        from dsdb.sql.rows.arrow_encodings import decoded_schema
         from dsdb.sql.rows.arrow_input import columns_of
 
         self.what = what
@@ -81,7 +82,7 @@ class TableSource:
         schema = self._reader.schema if self._table is None else self._table.schema
         with translating_sql_errors():
             self.send_as(columns_of(schema, what=what))
-        self.arrow_schema: pa.Schema = schema
+        self.arrow_schema: pa.Schema = decoded_schema(schema)
 
     def send_as(self, columns: "Columns") -> None:
         """Set the names and SQL types that the columns are sent with."""
@@ -121,6 +122,7 @@ class TableSource:
         """Yield the rows as batches of the size of a message, with the exact Arrow types of the columns.  Raises DatabaseError."""
         import pyarrow as pa
 
+        from dsdb.sql.rows.arrow_encodings import decoded
         from dsdb.sql.rows.arrow_input import convert_batch, without_nanoseconds
         from dsdb.sql.rows.nested_leaves import with_leaves
 
@@ -131,7 +133,8 @@ class TableSource:
             for batch in batches:
                 for part in batch_sizes.cut(batch, bytes_max):
                     if self._truncates:
-                        part = pa.record_batch([with_leaves(each, without_nanoseconds) for each in part.columns], part.schema.names)
+                        truncated = [with_leaves(decoded(each), without_nanoseconds) for each in part.columns]
+                        part = pa.record_batch(truncated, part.schema.names)
                     with translating_sql_errors():
                         plain = convert_batch(part, self.columns, self._schema, first_row=self.rows_sent + 1, what=self.what)
                     # Converting dictionaries to plain text may have enlarged the batch.

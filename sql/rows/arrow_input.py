@@ -15,6 +15,7 @@
     dictionary                                         the type of its values
     list large_list fixed_size_list                    an array of the type of its values
     struct, map, lists of these or of lists            JSONB
+    list views, run-end encoding, bool8, tensors       as what they encode (`arrow_encodings`)
     null                                               UNKNOWN, decided by the context
 
 Invariants:
@@ -35,7 +36,7 @@ from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.nested_values import JSON_TEXTS, json_of
 from dsdb.sql.types.array_format import text_of_items
-from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
+from dsdb.sql.types.builtin.numeric import DIGITS_MAX, declared_digits, fitted_pattern
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import (
@@ -69,10 +70,13 @@ from dsdb.storage.encoding.row_arrow import has_nul, with_items
 with deferrable_imports():
     import pyarrow.compute as pc
 
+    from dsdb.sql.rows.arrow_encodings import decoded, decoded_type
+
 ZONED_TIMES = pa.opaque(pa.string(), "timetz", "dsdb")
 """Marks texts that are values of TIME WITH TIME ZONE, for which Arrow has no type."""
 _INTERVAL = np.dtype([("months", np.int32), ("days", np.int32), ("nanoseconds", np.int64)])
 _NANOSECONDS_HINT = "SQL's times have microseconds.  Round the column, or use adbc_ingest(…, truncate_nanoseconds=True)."
+_UNVIEWED = {pa.string_view(): pa.string(), pa.binary_view(): pa.binary()}
 _PLAIN: tuple[tuple[Callable[[pa.DataType], bool], SqlType], ...] = (
     (pa.types.is_boolean, BOOL),
     (lambda kind: kind in (pa.int8(), pa.int16(), pa.uint8()), SMALLINT),
@@ -102,8 +106,7 @@ def type_of_arrow(arrow_type: pa.DataType) -> SqlType | None:
     if isinstance(arrow_type, pa.BaseExtensionType):
         return type_of_arrow(arrow_type.storage_type) if arrow_type.extension_name in ("arrow.uuid", "arrow.json") else None
     if pa.types.is_decimal(arrow_type):
-        fits = 0 <= arrow_type.scale <= arrow_type.precision
-        return NUMERIC.definition.with_arguments([arrow_type.precision, arrow_type.scale]) if fits else None
+        return NUMERIC.definition.with_arguments([arrow_type.precision, arrow_type.scale]) if abs(arrow_type.scale) <= DIGITS_MAX else None
     if pa.types.is_timestamp(arrow_type):
         return TIMESTAMP if arrow_type.tz is None else TIMESTAMPTZ
     if is_list(arrow_type):
@@ -131,7 +134,7 @@ def columns_of(schema: pa.Schema, *, what: str = "the table") -> Columns:
     if not 1 <= len(schema) <= COLUMNS_MAX:
         raise FeatureNotSupportedError(f"{what} has {len(schema)} columns: 1 to {COLUMNS_MAX} are possible")
     for field in schema:
-        sql_type = JSONB if field.metadata == JSON_TEXTS else type_of_arrow(field.type)
+        sql_type = JSONB if field.metadata == JSON_TEXTS else type_of_arrow(decoded_type(field.type))
         if sql_type is None:
             raise FeatureNotSupportedError(
                 f'column "{field.name}" of {what} has the Arrow type {field.type}, which has no SQL type', hint=_hint(field.type)
@@ -149,7 +152,7 @@ def _hint(arrow_type: pa.DataType) -> str:
     if pa.types.is_nested(arrow_type):
         return "Unnest or flatten it, or turn it into JSON text, or leave it out."
     if pa.types.is_decimal(arrow_type):
-        return "The scale must be between 0 and the precision: cast it."
+        return f"The scale must be between -{DIGITS_MAX} and {DIGITS_MAX}: cast it."
     return "Cast it to a type that has one, or leave it out."
 
 
@@ -174,6 +177,7 @@ def convert_batch(batch: pa.RecordBatch, columns: Columns, schema: pa.Schema, *,
 
 
 def _converted(array: pa.Array, *, wanted: pa.DataType, sql_type: SqlType) -> pa.Array:
+    array = decoded(array)
     is_json = sql_type == JSONB or (sql_type.is_json and pa.types.is_nested(array.type))
     return json_of(array, sql_type) if is_json else checked(_plain(array, wanted), sql_type)
 
@@ -187,9 +191,9 @@ def _plain(array: pa.Array, wanted: pa.DataType) -> pa.Array:
     if isinstance(arrow_type, pa.BaseExtensionType):
         return _plain(array.storage, wanted)
     if pa.types.is_dictionary(arrow_type):
-        if pa.types.is_string_view(arrow_type.value_type):
+        if (unviewed := _UNVIEWED.get(arrow_type.value_type)) is not None:
             # Polars sends categories with string views, which Arrow cannot decode.
-            array = pa.DictionaryArray.from_arrays(array.indices, array.dictionary.cast(pa.string()))
+            array = pa.DictionaryArray.from_arrays(array.indices, array.dictionary.cast(unviewed))
         return _plain(array.dictionary_decode(), wanted)
     if arrow_type == wanted:
         return array

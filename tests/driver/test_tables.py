@@ -80,11 +80,11 @@ def test_each_arrow_type_comes_back_as_its_sql_type(connection: Connection) -> N
 @pytest.mark.parametrize(
     ("given", "sql", "sqlstate", "words"),
     [
-        (pa.table({"l": pa.nulls(1, pa.list_(pa.decimal256(76, -2)))}), "SELECT * FROM $1", "0A000", 'column "l" .* Arrow type list'),
+        (pa.table({"l": pa.nulls(1, pa.list_(pa.decimal256(76, -2000)))}), "SELECT * FROM $1", "0A000", 'column "l" .* Arrow type list'),
         (pa.table([[1], [2]], ["a", "a"]), "SELECT * FROM $1", "42701", 'more than one column "a"'),
         (pa.table({"n": pa.array([1000, 1001], pa.timestamp("ns"))}), "SELECT * FROM $1", "22000", 'row 2, column "n" of parameter .1'),
         (pa.table({"z": ["a", "b\0"]}), "SELECT * FROM $1", "22000", "row 2.*NUL"),
-        (pa.table({"d": pa.array([decimal.Decimal(100)], pa.decimal256(76, -2))}), "SELECT * FROM $1", "0A000", "decimal256"),
+        (pa.table({"d": pa.nulls(1, pa.decimal256(76, -2000))}), "SELECT * FROM $1", "0A000", "decimal256"),
         (ROWS, "SELECT $1", "42804", "is used as a value, but is a table"),
         (ROWS, "INSERT INTO $1 VALUES (1)", "0A000", "only a table can be written to"),
         (5, "SELECT * FROM $1", "42804", "is used as a table, but is a value"),

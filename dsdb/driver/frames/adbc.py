@@ -7,11 +7,11 @@ frame.to_sql("t", connection.adbc)                Cursor.adbc_ingest
 """
 
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.frames.data_frames import library
-from dsdb.errors import DatabaseError, NotSupportedError
+from dsdb.errors import DatabaseError, NotSupportedError, error_of
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -53,6 +53,19 @@ class PlainConnection(Protocol):
 
     def close(self) -> None:
         """Close the session."""
+
+
+@cache
+def _not_found() -> type[DatabaseError]:
+    """Return the exception for a missing table that programs catch as ours, and Polars as ADBC's."""
+    adbc = library("adbc_driver_manager", "adbc")
+    ours = type(error_of("42P01", ""))
+
+    def init(error: DatabaseError, message: str, sqlstate: str) -> None:
+        Exception.__init__(error, message)
+        vars(error).update(vars(error_of(sqlstate, message)), status_code=adbc.AdbcStatusCode.NOT_FOUND)
+
+    return type(ours.__name__, (ours, adbc.ProgrammingError), {"__init__": init, "__module__": ours.__module__})
 
 
 class AdbcConnection:
@@ -102,13 +115,29 @@ class AdbcConnection:
         """Close the session without a commit, as ADBC does."""
         self.close()
 
-    def adbc_get_table_schema(self, table_name: str, *, db_schema_filter: str | None = None) -> "pa.Schema":
-        """Return the Arrow schema of a table or view.  Raises ProgrammingError if it does not exist."""
+    def adbc_get_table_schema(
+        self, table_name: str, *, catalog_filter: str | None = None, db_schema_filter: str | None = None
+    ) -> "pa.Schema":
+        """Return the Arrow schema of a table or view.
+
+        Raises ProgrammingError if it does not exist, which is also ADBC's error with the status NOT_FOUND.  The transaction goes on.
+        """
         from dsdb.driver.ingest import quoted
 
-        name = ".".join(quoted(part) for part in (db_schema_filter, table_name) if part is not None)
+        if catalog_filter not in (None, database := self._connection.database):
+            message = f'the session is in database "{database}", not in "{catalog_filter}"'
+            raise NotSupportedError(message, sqlstate="0A000", hint="Connect to that one.")
+        parts = [part for part in (db_schema_filter, table_name) if part is not None]
+        name = ".".join(map(quoted, parts))
+        with self._connection.cursor() as cursor:
+            cursor.row_factory = None
+            if cursor.execute("SELECT pg_catalog.to_regclass($1) IS NULL", [name]).fetchone()[0]:
+                raise _not_found()(f'relation "{".".join(parts)}" does not exist', sqlstate="42P01")
+            return self._schema_of(f"SELECT * FROM {name} LIMIT 0")
+
+    def _schema_of(self, query: str) -> "pa.Schema":
         with self.cursor() as cursor:
-            cursor.execute(f"SELECT * FROM {name} LIMIT 0")
+            cursor.execute(query)
             return cursor.fetch_arrow_table().schema
 
     def adbc_get_info(self) -> dict[str, str]:

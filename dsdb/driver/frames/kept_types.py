@@ -19,6 +19,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.errors import NotSupportedError
+from dsdb.sql.rows.arrow_encodings import decoded
 from dsdb.sql.rows.arrow_input import is_list, type_of_arrow
 from dsdb.sql.rows.nested_values import JSON_TEXTS
 from dsdb.sql.text.names import quoted_name, quoted_text
@@ -53,6 +54,25 @@ def kept_of(type_: SqlType) -> Kept | None:
     return None if found is None else Kept(found[1] or "", tuple(found[2].split()))
 
 
+class _Part(NamedTuple):
+    """A column, or its items or fields at any depth.  dtype: in its frame, if that tells; chunks: its values, unless they stream."""
+
+    column: str
+    kind: pa.DataType
+    dtype: Any
+    chunks: list[pa.Array] | None
+
+    def field(self, place: int) -> "_Part":
+        """Return a field of a struct."""
+        dtype = self.dtype.fields[place].dtype if type(self.dtype).__name__ == "Struct" else None
+        return _Part(self.column, self.kind[place].type, dtype, self.chunks and [chunk.field(place) for chunk in self.chunks])
+
+    def items(self) -> "_Part":
+        """Return the items of a list."""
+        chunks = self.chunks and [chunk.values for chunk in self.chunks]
+        return _Part(self.column, self.kind.value_type, getattr(self.dtype, "inner", None), chunks)
+
+
 class KeptTypes:
     """The types for the columns of a new table.
 
@@ -72,21 +92,22 @@ class KeptTypes:
         dtypes = dict(zip(map(str, data.columns), data.dtypes)) if libraries & {"pandas", "polars"} and hasattr(data, "dtypes") else {}
         for field in schema:
             dtype = dtypes.get(field.name)
+            part = _Part(field.name, field.type, dtype, None if table is None else list(map(decoded, table[field.name].chunks)))
             if field.metadata == JSON_TEXTS:
                 self.columns.append(self._define("DOMAIN", "object", str(JSONB)))
-            elif (labels := _labels(field, dtype, table)) is not None:
-                words = "ordered" if field.type.ordered else "category"
-                self.columns.append(self._define("TYPE", words, f"ENUM ({', '.join(map(quoted_text, labels))})"))
             else:
-                _check_order(field, table)
-                self.columns.append(self._type(field.type, _family(dtype, field.type) if "pandas" in libraries else ""))
+                self.columns.append(self._type(part, _family(dtype, field.type) if "pandas" in libraries else ""))
 
-    def _type(self, kind: pa.DataType, family: str = "") -> str:
-        words, definition = self._described(kind)
+    def _type(self, part: _Part, family: str = "") -> str:
+        if (labels := _labels(part)) is not None:
+            return self._define("TYPE", "ordered" if part.kind.ordered else "category", f"ENUM ({', '.join(map(quoted_text, labels))})")
+        _check_order(part)
+        words, definition = self._described(part)
         return self._define("DOMAIN", f"{family} {words}".strip(), definition) if family or words else definition
 
-    def _described(self, kind: pa.DataType) -> tuple[str, str]:
+    def _described(self, part: _Part) -> tuple[str, str]:
         """Return the words for an Arrow type, or none if SQL's type says all, and the definition of that type."""
+        kind = part.kind
         found = type_of_arrow(kind)
         plain = "text" if found is None or found.is_unknown else str(found)
         if pa.types.is_unsigned_integer(kind) or pa.types.is_int8(kind):
@@ -101,10 +122,10 @@ class KeptTypes:
         if pa.types.is_dictionary(kind):
             return "ordered" if kind.ordered else "category", plain
         if pa.types.is_struct(kind) and kind.num_fields and all(0 < len(name.encode()) <= _NAME_LETTERS_MAX for name in kind.names):
-            fields = ", ".join(f"{quoted_name(field.name)} {self._type(field.type)}" for field in kind)
+            fields = ", ".join(f"{quoted_name(field.name)} {self._type(part.field(at))}" for at, field in enumerate(kind))
             return "", self._define("TYPE", "struct", f"({fields})")
         if is_list(kind) and not is_list(kind.value_type):
-            return f"array {kind.list_size}" if pa.types.is_fixed_size_list(kind) else "", f"{self._type(kind.value_type)}[]"
+            return f"array {kind.list_size}" if pa.types.is_fixed_size_list(kind) else "", f"{self._type(part.items())}[]"
         # SQL's arrays are rectangular, so lists of lists are JSON.
         depth = 0
         while is_list(kind):
@@ -125,29 +146,30 @@ def _is_text(kind: pa.DataType) -> bool:
     return kind in (pa.string(), pa.large_string(), pa.string_view())
 
 
-def _labels(field: pa.Field, dtype: Any, table: pa.Table | None) -> list[str] | None:
-    """Return the labels of an enum for a column that has a fixed list of texts as its categories; None for others."""
-    if table is None or not pa.types.is_dictionary(field.type) or not _is_text(field.type.value_type):
+def _labels(part: _Part) -> list[str] | None:
+    """Return the labels of an enum for a part that has a fixed list of texts as its categories; None for others."""
+    kind, dtype = part.kind, part.dtype
+    if part.chunks is None or not pa.types.is_dictionary(kind) or not _is_text(kind.value_type):
         return None
     if type(dtype).__name__ == "Categorical":
         return None  # that of Polars takes any text
     if hasattr(dtype, "categories"):
         labels: list[str] = dtype.categories.to_list()
     else:
-        texts = (text for chunk in table[field.name].chunks for text in chunk.dictionary.to_pylist())
+        texts = (text for chunk in part.chunks for text in chunk.dictionary.to_pylist())
         labels = [text for text in dict.fromkeys(texts) if text is not None]
     # Only an enum keeps an order, so the node refuses ordered labels that are too long.
     fits = len(labels) <= LABELS_MAX and all(len(label.encode()) <= LABEL_BYTES_MAX for label in labels)
-    return labels if fits or field.type.ordered else None
+    return labels if fits or kind.ordered else None
 
 
-def _check_order(field: pa.Field, table: pa.Table | None) -> None:
+def _check_order(part: _Part) -> None:
     """Refuse ordered categories that would come back in another order: without an enum, they are sorted by their values."""
-    if not (pa.types.is_dictionary(field.type) and field.type.ordered):
+    if not (pa.types.is_dictionary(part.kind) and part.kind.ordered):
         return
-    if table is None or not all(chunk.dictionary.equals(chunk.dictionary.sort()) for chunk in table[field.name].chunks):
+    if part.chunks is None or not all(chunk.dictionary.equals(chunk.dictionary.sort()) for chunk in part.chunks):
         hint = "Give a whole frame or table, whose ordered categories are texts or ascend."
-        raise NotSupportedError(f'the order of the categories of column "{field.name}" cannot be kept', sqlstate="0A000", hint=hint)
+        raise NotSupportedError(f'the order of the categories of column "{part.column}" cannot be kept', sqlstate="0A000", hint=hint)
 
 
 def _family(dtype: Any, kind: pa.DataType) -> str:

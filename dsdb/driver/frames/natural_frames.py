@@ -1,7 +1,7 @@
 """Makes frames of pandas and Polars from tables with `natural_types`."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +13,7 @@ from dsdb.driver.frames.kept_types import Kept, kept_of
 from dsdb.errors import DataError
 from dsdb.protocol.messages import Column
 from dsdb.sql.rows.nested_leaves import leaves_of
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Kind
 
 if TYPE_CHECKING:
@@ -30,12 +31,26 @@ def to_polars(table: pa.Table, columns: Sequence[Column]) -> "pl.DataFrame":
     """Convert a result to a Polars frame.  Raises DataError."""
     polars = library("polars", "pl")
     frame = polars_frame(table)
-    enums = {
-        name: polars.Enum([label for _, label in column.type.labels.values])
-        for name, column in zip(frame.columns, columns)
-        if column.type.labels is not None
-    }
-    return frame.with_columns([frame[name].cast(enum) for name, enum in enums.items()]) if enums else frame
+    changed = []
+    for (name, dtype), column in zip(frame.schema.items(), columns):
+        if (wanted := _with_enums(polars, dtype, column.exposed_type, polars.Enum)) != dtype:
+            # Within an Array, Polars casts only strings to an Enum.
+            step = _with_enums(polars, dtype, column.exposed_type, lambda _: polars.String) if dtype.is_nested() else dtype
+            changed.append(frame[name].cast(step).cast(wanted))
+    return frame.with_columns(changed) if changed else frame
+
+
+def _with_enums(polars: ModuleType, dtype: Any, type_: SqlType, of_labels: Callable[[list[str]], Any]) -> Any:
+    """Return a type of Polars with another type for each enum that came as a dictionary."""
+    if isinstance(dtype, polars.Categorical) and type_.labels is not None:
+        return of_labels([label for _, label in type_.labels.values])
+    if isinstance(dtype, polars.List | polars.Array):
+        inner = _with_enums(polars, dtype.inner, type_.element or type_, of_labels)
+        return polars.List(inner) if isinstance(dtype, polars.List) else polars.Array(inner, dtype.size)
+    if isinstance(dtype, polars.Struct) and type_.fields is not None:
+        fields = zip(dtype.fields, type_.fields.types)
+        return polars.Struct({field.name: _with_enums(polars, field.dtype, own, of_labels) for field, own in fields})
+    return dtype
 
 
 def to_pandas(table: pa.Table, columns: Sequence[Column], *, exact: bool = False, always_nullable: bool = False) -> "pd.DataFrame":

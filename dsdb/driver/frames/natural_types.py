@@ -145,6 +145,9 @@ class _Converter(NamedTuple):
             return self._natural(values, type_, exposed)
         # The frame had these decimals, so they do not become floats.
         values = self._replace(for_pandas=False)._natural(values, type_, exposed)
+        if exposed.labels is not None and not pa.types.is_dictionary(values.type):  # in a list or a struct
+            labels = pa.array([label for _, label in exposed.labels.values], pa.string())
+            values = pa.DictionaryArray.from_arrays(pc.index_in(values, value_set=labels), labels)
         try:
             return values if self.is_widest else _restored(values, kept)
         except (pa.ArrowException, OverflowError):
