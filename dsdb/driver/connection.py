@@ -9,7 +9,7 @@
 Invariants:
 - A statement that may have run is never sent twice.
 - A statement above the node's size limit is refused here (54000), before anything is sent.
-- After a reconnect the session has the same state, or the next statement fails and names what was lost (`failover`).
+- After a reconnect the session has the same state, or the first statement that needs a lost part fails and names it (`failover`).
 - An interruption, such as Ctrl-C, cancels the running statement and keeps the session.
 - The lock is held for a whole exchange.  Only `cancel` ignores it, so that another thread can call it.
 - The state of the transaction is the one in the node's last answer (`Wire.transaction`), so it costs no request.
@@ -34,7 +34,8 @@ from dsdb import errors
 from dsdb.driver import results
 from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
-from dsdb.driver.failover.restoring import held_by, restore, setting_statements, state_lost
+from dsdb.driver.failover.losses import Losses, listed, state_lost
+from dsdb.driver.failover.restoring import held_by, restore, state_of
 from dsdb.driver.frames.adbc import TO_SQL_HINT, AdbcConnection, FramesConnection
 from dsdb.driver.frames.data_frames import library
 from dsdb.driver.giving import Given, dump_given, first_answer
@@ -89,8 +90,7 @@ class Connection(ConnectionExtensions, Notifications):
         # The answer that still streams, and its current result.  The references are weak: if both objects are gone, the rest is not needed.
         self._answer: weakref.ref[Answer] | None = None
         self._streaming: weakref.ref[Streamed] | None = None
-        # The state that fail-overs have lost, until a statement has reported it; None if there was no fail-over since.
-        self._lost_state: list[str] | None = None
+        self.losses = Losses()  # of fail-overs; its pool mutes them
         self._has_failed_over = False
         self._autocommit = target.autocommit
         self._read_only: bool | None = None
@@ -205,7 +205,7 @@ class Connection(ConnectionExtensions, Notifications):
         """The state that this connection has and a new one would lack, in words: settings, temporary objects, locks and so on."""
         wire = self._wire
         channels = [_CHANNELS] * (wire.backlog.is_listening or wire.backlog.is_lost)
-        return [*[each.what for each in setting_statements(wire)], *held_by(wire), *(self._lost_state or ()), *channels]
+        return [*state_of(wire), *[each.what for each in self.losses.pending], *channels]
 
     @property
     def adbc(self) -> AdbcConnection:
@@ -512,7 +512,7 @@ class Connection(ConnectionExtensions, Notifications):
         last_chance = False
         begin = self._begins()
         while True:
-            wire = self._usable_wire(sql)
+            wire = self._usable_wire(sql, values)
             stream = wire.side.open_stream()
             try:
                 data = encode_execute(
@@ -582,7 +582,7 @@ class Connection(ConnectionExtensions, Notifications):
             self._end_statement(stream)
         return message
 
-    def _usable_wire(self, sql: str = "") -> Wire:
+    def _usable_wire(self, sql: str = "", values: Sequence[Any] = ()) -> Wire:
         """Return the wire for a text, after a reconnect if it broke.  Raises OperationalError if a transaction or other state was lost."""
         self._check_open()
         if self._wire.side.unanswered:
@@ -591,14 +591,21 @@ class Connection(ConnectionExtensions, Notifications):
             learn_nodes(self._wire, self._target.known_nodes)
         if not self._wire.is_usable():
             self._reconnect()
-        wire = self._wire
+        if self._has_failed_over:
+            self._check_losses(sql, values)
+        return self._wire
+
+    def _check_losses(self, sql: str, values: Sequence[Any]) -> None:
+        """Raise SessionStateLost if a text, or a name among its parameters, may need state of an earlier session."""
+        wire, losses = self._wire, self.losses
         # A single statement can only end a failed transaction.  Programs ignore the errors of such clean-up, so the next one reports.
-        if self._lost_state is not None and (wire.transaction is not TransactionStatus.FAILED or has_several(sql)):
-            names, self._lost_state = self._lost_state, None
-            if names:
-                raise state_lost(names + [_CHANNELS] * wire.backlog.take_loss())
+        if losses.is_muted or (wire.transaction is TransactionStatus.FAILED and not has_several(sql)):
+            return
+        is_new, losses.is_new = losses.is_new, False
+        if losses.pending and (names := losses.take_for(sql, values, () if wire.report is None else wire.report.held)):
+            raise state_lost(names + [_CHANNELS] * wire.backlog.take_loss())
+        if is_new:
             wire.backlog.check(once=True)
-        return wire
 
     def _reconnect(self) -> None:
         wire = self._wire
@@ -610,12 +617,13 @@ class Connection(ConnectionExtensions, Notifications):
             raise self._lost("", WireClosedError(why), Begin.NO)
         new = self._reconnects.attempt(self._io, lambda: open_wire(self._target, self._io))
         try:
-            names = restore(wire, new, has_lost_transaction=self._is_lost)
+            losses = restore(wire, new, has_lost_transaction=self._is_lost, is_clean=self.losses.is_forgetting)
         except SessionStateLost:
             self.close()
             raise
         new.notices, new.backlog = wire.notices, wire.backlog
-        self._wire, self._lost_state = new, [*(self._lost_state or ()), *names]
+        self._wire = new
+        self.losses.add(losses)
         self._is_lost, self._has_failed_over = False, True
 
     def _drain(self) -> None:
@@ -705,6 +713,7 @@ class Connection(ConnectionExtensions, Notifications):
         """Keep an error for `commit`, unless it only says that the transaction had failed before."""
         if self._has_failed_over and error.sqlstate == "55000" and error.message.startswith(("currval", "lastval")):
             error.detail = "An earlier session of this connection was lost, and with it the values of currval and lastval."
+        error = self.losses.explain(error)
         if error.sqlstate == "42P01" and '"sqlite_master"' in error.message:
             error.hint = TO_SQL_HINT
         self.was_refused |= is_overload(error)
@@ -749,7 +758,7 @@ class Connection(ConnectionExtensions, Notifications):
             self._is_lost = self._is_lost and not (sql and may_commit(sql))
             lost = lost_in_transaction(sql, error)
         if held := held_by(self._wire):
-            lost.detail = f"{lost.detail or ''}  Lost with the session: {', '.join(held)}.".lstrip()
+            lost.detail = f"{lost.detail or ''}  Lost with the session: {listed(held)}.".lstrip()
         return lost
 
 

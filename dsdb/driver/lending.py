@@ -59,7 +59,8 @@ class Lender:
     def _learn(self, tenant: Tenant) -> Leaseholder | None:
         connection, node = self._take_at(None), None
         try:
-            node = find_leaseholder(connection, tenant)
+            with connection.losses.muted(forgets=False):
+                node = find_leaseholder(connection, tenant)
         except SessionStateLost:
             raise
         except OperationalError:

@@ -83,8 +83,11 @@ class Pool:
             slots.release()
 
     def run(self, work: Callable[[Connection], T], *, tenant: Tenant | None = None) -> T:
-        """Call `Connection.run` with a connection of the pool: in a transaction, and again after SQLSTATE 40001 or 53000."""
-        with self.connection(tenant=tenant) as connection:
+        """Call `Connection.run` with a connection of the pool: in a transaction, and again after SQLSTATE 40001 or 53000.
+
+        `work` may get a new session, so it cannot miss the state of a lost one.
+        """
+        with self.connection(tenant=tenant) as connection, connection.losses.muted(forgets=True):
             return connection.run(work)
 
     def close(self) -> None:

@@ -166,6 +166,8 @@ class Wire:
         self.welcome = Welcome(session_id=0, node_id=0, server_version="")
         self.report: SessionReport | None = None
         """The session's state.  None at a node that does not report it; `unreported` then stands in."""
+        self.prepared: dict[str, str] = {}
+        """The texts of its PREPARE statements by name, if the node reports them."""
         self.unreported = UnreportedState()
 
     @classmethod
@@ -308,6 +310,11 @@ class Wire:
             self.keep_notice(message.message, message.sqlstate, message.severity, message.detail, message.hint)
         elif type(message) is SessionReport:
             self.report = message
+            for name, text in message.prepared.items():
+                if text is None:
+                    self.prepared.pop(name, None)
+                else:
+                    self.prepared[name] = text
         elif type(message) is ErrorMessage:
             if message.stream == SESSION_STREAM:
                 self.final_error = message

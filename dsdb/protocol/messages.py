@@ -48,11 +48,15 @@ SESSION_STREAM = 0
 
 
 class Column(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """A column of a result.  exposed: its `exposed_type`, if that is not `type`; nodes of 0.5 and earlier never send it."""
+    """A column of a result.  exposed: its `exposed_type`, if that is not `type`; nodes of 0.5 and earlier never send it.
+
+    arrow_decimal: of a plain NUMERIC that was made from an expression, the type of that expression; since 0.7.
+    """
 
     name: str
     type: SqlType
     exposed: SqlType | None = None
+    arrow_decimal: SqlType | None = None
 
     @property
     def exposed_type(self) -> SqlType:
@@ -193,12 +197,16 @@ class SessionReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True, 
     """The session's state outside its open transaction.  It precedes the last message of a result or error that has changed it.
 
     settings: those that differ from the session's defaults, as set_config() takes them; defaults: those that differ from dsdb's own, None
-    while the node does not know them; held: the state that no other session can take over, in words for an error.
+    while the node does not know them; held: all other state, in words for an error.
+    Since 0.7, prepared: the changes since the last report, as the text of each PREPARE, or None after DEALLOCATE; random: the argument of
+    setseed(), and the number of values drawn since.
     """
 
     settings: dict[str, str]
     defaults: dict[str, str] | None
     held: tuple[str, ...]
+    prepared: dict[str, str | None] = {}
+    random: tuple[float, int] | None = None
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=64):

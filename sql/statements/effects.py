@@ -22,7 +22,7 @@ from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.admin.leaseholders import find_leaseholder
-    from dsdb.sql.functions.sessions.seeded_random import seeded_values
+    from dsdb.sql.functions.sessions.seeded_random import SeededValues
     from dsdb.sql.large_objects.functions import call_function
     from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
     from dsdb.sql.session.commands.exported_snapshots import export_snapshot
@@ -64,14 +64,14 @@ async def _terminate(execution: Execution, pid: int, timeout_ms: int = 0) -> boo
 
 
 async def _set_seed(execution: Execution, seed: float) -> str:
-    execution.session.random_values = seeded_values(seed)
+    execution.session.random_values = SeededValues(seed)
     execution.session.end_epoch()
     return ""
 
 
 async def _seeded_random(execution: Execution) -> float:
     values = execution.session.random_values
-    return random.random() if values is None else next(values)
+    return random.random() if values is None else values.draw()
 
 
 async def _cursor_key(execution: Execution, name: str | None, table_id: int, table: str, place: int) -> Datum:

@@ -9,7 +9,7 @@ from pathlib import Path
 from random import Random
 
 from dsdb.testing import Node
-from tests.continuity.clients import CLIENTS, ERRORS, SLEEP, Alchemy, Driver
+from tests.continuity.clients import CLIENTS, ERRORS, SLEEP, Alchemy, Completing, Driver
 from tests.continuity.interruptions import WORK, interrupt_at
 from tests.continuity.states import SCHEMA, State, draw_states
 from tests.driver.breaking_proxy import BreakingProxy
@@ -110,14 +110,24 @@ class Trial:
         return None
 
     def _check(self, client: Driver, before: list[object]) -> None:
-        """The very next statement must name all that differs afterwards.  Only currval may fail later, by itself."""
+        """An error must name each state that differs, before a query shows that.  Only currval may fail later, by itself."""
         first = outcome(client.ask, "SELECT 1")
-        if isinstance(first, Failure):
-            assert any(first.is_loss and state.is_held and state.word in first for state in self.states), f"a needless error: {first}"
-        for state, old, new in self._differences(client, before):
-            said = new if state.word == "currval" else first
-            is_named = isinstance(said, Failure) and _names(said, state) and (state.is_held or isinstance(client, Alchemy))
-            assert is_named, f"{state.query} gave {old!r}, now {new!r}, after {first!r}"
+        errors = [first] if isinstance(first, Failure) else []
+        if errors:
+            # The shell's completion has asked the catalogue, and so may have called routines.
+            words = {"advisory", "LISTEN", *['"t"'] * isinstance(client, Completing)}
+            assert any(state.is_held and state.word in words and state.word in first for state in self.states), f"a needless error: {first}"
+        for state, old in zip(self.states, before):
+            new = outcome(client.run, state.query)
+            if isinstance(new, Failure) and "the session was lost" in new:
+                errors.append(new)
+                new = outcome(client.run, state.query)
+            if old != new and not (type(old) is type(new) is Failure):
+                said = [new] if state.word == "currval" else errors
+                is_named = any(isinstance(each, Failure) and _names(each, state) for each in said)
+                may_be_lost = isinstance(client, Alchemy) or (state.is_held and state.word != '"p"')
+                assert is_named, f"{state.query} gave {old!r}, now {new!r}, after {errors!r}"
+                assert may_be_lost, f"{state.query} was not restored"
 
     def _check_replaced(self, client: Driver, before: list[object], error: Failure) -> None:
         """SQLAlchemy has replaced the connection after an error, which must name all that differs."""

@@ -6,6 +6,8 @@ import sys
 from collections.abc import Iterator
 from functools import partial
 
+import anyio
+import msgspec
 import psycopg
 import pytest
 
@@ -117,15 +119,108 @@ def test_ctrl_c_gives_up_a_session_that_does_not_answer(node: Node, connection: 
     assert connection._wire.welcome.session_id != pid
 
 
-@pytest.mark.parametrize(
-    ("statement", "name"),
-    [("SELECT setseed(0.5)", "seed of random"), ("SELECT length(set_config('a.b', repeat('x', 2000000), false))", 'large setting "a.b"')],
-)
-def test_rare_state_is_named(connection: Connection, statement: str, name: str) -> None:
-    connection.execute(statement)
+def test_a_large_setting_is_named(connection: Connection) -> None:
+    connection.execute("SELECT length(set_config('a.b', repeat('x', 2000000), false))")
     end_session(connection)
-    with pytest.raises(dsdb.SessionStateLost, match=name):
+    with pytest.raises(dsdb.SessionStateLost, match=r'large setting "a\.b"'):
         connection.execute("SELECT 1")
+
+
+def test_prepared_statements_and_the_seed_come_back(connection: Connection) -> None:
+    draw = "SELECT array_agg(random()) FROM generate_series(1, 3)"
+    connection.execute("SELECT setseed(0.5)")
+    expected = [value(connection, draw) for _ in range(3)]
+    connection.execute("SELECT setseed(0.5); " + "; ".join(f"PREPARE p{n} (int) AS SELECT $1 + {n}" for n in range(120)))
+    connection.execute("SELECT public.run('DEALLOCATE p1'), public.run('PREPARE p1 AS SELECT -$1::int'); DEALLOCATE p2")
+    for values in expected:
+        assert value(connection, draw) == values
+        end_session(connection)
+        assert [value(connection, f"EXECUTE p{n} (5)") for n in (0, 1, 119)] == [5, -5, 124]
+        assert value(connection, "SELECT count(*) FROM pg_prepared_statements") == 119
+
+
+@pytest.mark.parametrize(
+    ("setup", "affected"),
+    [
+        ("CREATE TEMP TABLE own (v TEXT)", "INSERT INTO own VALUES ('a')"),
+        ("CREATE TEMP TABLE own (v TEXT)", "CREATE TEMP TABLE IF NOT EXISTS own (v TEXT)"),
+        ("CREATE TEMP TABLE own (v TEXT)", "SELECT * FROM sink, own"),
+        ("CREATE TEMP TABLE own (v TEXT)", "CALL perform('DELETE FROM o' || 'wn')"),
+        ("CREATE TEMP TABLE own (v TEXT); PREPARE p AS TABLE own", "EXECUTE p"),
+        ("DECLARE own CURSOR WITH HOLD FOR SELECT 1", "FETCH own"),
+    ],
+)
+def test_only_a_statement_that_needs_lost_state_fails(connection: Connection, setup: str, affected: str) -> None:
+    connection.execute(setup)
+    end_session(connection)
+    assert value(connection, "SELECT count(*) AS own FROM sink") == 0
+    with pytest.raises(dsdb.SessionStateLost, match='"own"'):
+        connection.execute(affected)
+    assert connection.session_state == []
+
+
+@pytest.mark.parametrize(
+    "affected",
+    [
+        "DELETE FROM t",
+        "DROP TABLE IF EXISTS T",
+        "CALL perform('DELETE FROM ' || chr(116))",
+        "EXECUTE p",
+        "CREATE TEMP TABLE t AS TABLE t",
+    ],
+)
+def test_no_statement_reaches_a_table_that_a_lost_one_hid(connection: Connection, affected: str) -> None:
+    connection.execute("CREATE TEMP TABLE t (v TEXT); PREPARE p AS DELETE FROM t")
+    end_session(connection)
+    connection.execute("SELECT 1")
+    with pytest.raises(dsdb.SessionStateLost, match='temporary table "t"'):
+        connection.execute(affected)
+    assert value(connection, "SELECT v FROM t") == "real"
+
+
+def test_a_temporary_table_that_is_made_anew_is_not_missed(connection: Connection) -> None:
+    connection.execute("CREATE TEMP TABLE own (v TEXT)")
+    end_session(connection)
+    with connection.transaction():
+        for text in ("DROP TABLE IF EXISTS own", "CREATE TEMP TABLE own (v TEXT)", "INSERT INTO own VALUES ('new')"):
+            connection.execute(text)
+    assert value(connection, "TABLE own") == "new"
+
+
+def test_a_node_of_the_last_release_reports_only_names(connection: Connection) -> None:
+    connection.execute("PREPARE p AS SELECT 1; SELECT setseed(0.5)")
+    end_session(connection)
+    connection._wire.prepared, connection._wire.report = {}, msgspec.structs.replace(connection._wire.report, random=None)
+    connection.execute("SELECT 1")
+    with pytest.raises(dsdb.SessionStateLost, match='prepared statement "p", the seed'):
+        connection.execute("SELECT random()")
+
+
+HOLDS_ALL = "SELECT pg_advisory_lock(2); CREATE TEMP TABLE t (v TEXT); LISTEN news"
+
+
+@pytest.mark.parametrize("tenant", [None, "t"])
+def test_the_run_of_a_pool_has_lost_nothing(node: Node, tenant: str | None) -> None:
+    with dsdb.Pool(node.address, size_max=1, autocommit=True) as pool:
+        with pool.connection() as connection:
+            connection.execute(HOLDS_ALL)
+            end_session(connection)
+        assert pool.run(partial(value, query="SELECT v FROM t"), tenant=tenant) == "real"
+        with pool.connection() as connection:
+            connection.execute("SELECT 1")
+
+
+def test_nor_has_that_of_an_async_pool(node: Node) -> None:
+    async def main() -> None:
+        async with dsdb.AsyncPool(node.address, size_max=1, autocommit=True) as pool:
+            async with pool.connection() as connection:
+                await connection.execute(HOLDS_ALL)
+                with node.database.connect() as operator:
+                    pid = (await (await connection.execute("SELECT pg_backend_pid()")).fetchone())[0]
+                    operator.execute(f"SELECT pg_terminate_backend({pid}, 60000)")
+            await pool.run(lambda connection: connection.execute("SELECT v FROM t"))
+
+    anyio.run(main)
 
 
 def test_the_clean_up_of_blocks_does_not_hide_a_loss(connection: Connection) -> None:
@@ -145,8 +240,8 @@ def test_a_pool_that_looks_for_a_tenant_does_not_hide_a_loss(node: Node) -> None
         with pool.connection() as connection:
             connection.execute("SELECT pg_advisory_lock(1)")
             end_session(connection)
-        with pytest.raises(dsdb.SessionStateLost, match="advisory locks"):
-            pool.run(Connection.ping, tenant="t")
+        with pytest.raises(dsdb.SessionStateLost, match="advisory locks"), pool.connection(tenant="t") as connection:
+            connection.ping()
 
 
 def test_nothing_runs_without_the_role(connection: Connection) -> None:
@@ -157,13 +252,15 @@ def test_nothing_runs_without_the_role(connection: Connection) -> None:
     assert connection.closed
 
 
-def test_a_changed_default_is_named_and_not_undone(connection: Connection) -> None:
-    connection.execute("CREATE DATABASE moved")
+def test_a_session_keeps_its_defaults_but_takes_new_limits(connection: Connection) -> None:
+    connection.execute("CREATE DATABASE moved; ALTER DATABASE moved SET timezone = 'Asia/Tokyo'")
+    changes = ("search_path = other", "timezone = 'UTC'", "statement_timeout = '1h'", "default_transaction_read_only = on")
+    query = "SELECT " + ", ".join(f"current_setting('{change.split()[0]}')" for change in changes)
     with connection.clone("moved") as client:
-        end_session(client, "ALTER DATABASE moved SET search_path = other")
-        with pytest.raises(dsdb.SessionStateLost, match='default of "search_path"'):
-            client.execute("SELECT 1")
-        assert value(client, "SHOW search_path") == "other"
+        before = client.execute(query).fetchone()
+        end_session(client, "; ".join(f"ALTER DATABASE moved SET {change}" for change in changes))
+        with connection.clone("moved") as new:
+            assert client.execute(query).fetchone() == (*before[:2], *new.execute(query).fetchone()[2:])
 
 
 def test_statements_that_change_nothing_get_no_report(connection: Connection) -> None:

@@ -22,6 +22,7 @@ from dsdb.driver.aio.cursor import AsyncCursor
 from dsdb.driver.aio.greenlets import AsyncIo, in_greenlet
 from dsdb.driver.connection import Connection
 from dsdb.driver.embedded import EmbeddedNode, open_node
+from dsdb.driver.failover.losses import Losses
 from dsdb.driver.frames.change_stream import ChangeStream, check_name
 from dsdb.driver.notifications.backlog import Notify
 from dsdb.driver.notifications.waiting import Notifications, NotifyLimit
@@ -162,6 +163,11 @@ class AsyncConnection:
             await in_greenlet(block.__exit__, None, None, None)
         finally:
             self._lock.release()
+
+    @property
+    def losses(self) -> Losses:
+        """The state that fail-overs have lost, for its pool."""
+        return self._blocking.losses
 
     async def run(self, work: Callable[["AsyncConnection"], Awaitable[T]], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
         """Await `work(connection)` in a transaction, and again after SQLSTATE 40001 or 53000, so `work` may run several times."""

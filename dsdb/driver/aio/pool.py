@@ -97,4 +97,5 @@ class AsyncPool:
     async def run(self, work: Callable[[AsyncConnection], Awaitable[T]], *, tenant: Tenant | None = None) -> T:
         """Call `AsyncConnection.run` with a connection of the pool."""
         async with self.connection(tenant=tenant) as connection:
-            return await connection.run(work)
+            with connection.losses.muted(forgets=True):
+                return await connection.run(work)

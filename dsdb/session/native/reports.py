@@ -8,12 +8,14 @@ Invariants:
 from collections.abc import Collection
 from itertools import islice
 
+import msgspec
+
 from dsdb.protocol.messages import SessionReport
 from dsdb.sql.session.settings.kinds import DEFAULT_SETTINGS
 from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.session_state import SessionState
 
-NAMES_MAX = 5
+NAMES_MAX = 100
 """Objects of one kind that a report names."""
 SETTINGS_CHARS_MAX = 1 << 20
 """Size of the settings in a report.  Further ones are only named, and so are lost in a fail-over."""
@@ -29,18 +31,28 @@ class Reporter:
         self._report: SessionReport | None = None
         self._settings: Settings | None = None
         self._summary: object = None
+        self._prepared: dict[str, str] = {}
+        """The PREPARE statements that the client knows."""
 
     def next_report(self) -> SessionReport | None:
         """Return a report if it differs from the last one."""
         state = self._state
         settings = state.settings if state.transaction is None else state.transaction.settings
         cursors = (len(state.cursors.by_name), state.ended_transactions) if state.cursors.by_name else None
-        summary = state.temporary, state.locks.changes, len(state.prepared), cursors, state.random_values, state.has_python_state
+        random = state.random_values and state.random_values.position
+        summary = state.temporary, state.locks.changes, len(state.prepared), state.preparations, cursors, random, state.has_python_state
         if settings is self._settings and summary == self._summary:
             return None
         before, self._report = self._report, _report_of(state, settings.lasting or settings)
         self._settings, self._summary = settings, summary
+        if changes := self._changes_of_prepared():
+            return msgspec.structs.replace(self._report, prepared=changes)
         return None if self._report == before else self._report
+
+    def _changes_of_prepared(self) -> dict[str, str | None]:
+        known, self._prepared = self._prepared, {name: each.source for name, each in self._state.prepared.items()}
+        changes: dict[str, str | None] = {name: None for name in known if name not in self._prepared}
+        return changes | {name: text for name, text in self._prepared.items() if known.get(name) != text}
 
 
 def _report_of(state: SessionState, settings: Settings) -> SessionReport:
@@ -67,7 +79,8 @@ def _report_of(state: SessionState, settings: Settings) -> SessionReport:
         *[kind for kind, is_held in unnamed.items() if is_held],
     )
     own_defaults = {name: value for name, value in defaults.items() if value != DEFAULT_SETTINGS.get(name) and name != _DERIVED}
-    return SessionReport(settings=changed, defaults=own_defaults if state.finish_log_in is None else None, held=held)
+    random = None if state.random_values is None else state.random_values.position
+    return SessionReport(settings=changed, defaults=own_defaults if state.finish_log_in is None else None, held=held, random=random)
 
 
 def _named(kind: str, names: Collection[str]) -> list[str]:

@@ -1,7 +1,7 @@
 """The session as the binder sees it, and the names that it can use."""
 
-from collections.abc import Iterator, Sequence
-from typing import Protocol
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Protocol
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
@@ -11,6 +11,9 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InvalidCatalogNameError, WrongObjectTypeError
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.types.styles.formats import Formats
+
+if TYPE_CHECKING:
+    from dsdb.sql.functions.sessions.seeded_random import SeededValues
 
 
 class SessionSettings(Protocol):
@@ -45,7 +48,7 @@ class Session(Protocol):
     product: str
     now: int
     pid: int
-    random_values: Iterator[float] | None
+    random_values: "SeededValues | None"
 
     @property
     def current_user(self) -> str:

@@ -80,6 +80,8 @@ class PreparedStatement(msgspec.Struct, frozen=True, kw_only=True):
     """As a TIMESTAMPTZ, once a session keeps it under a name."""
     is_from_sql: bool = False
     """Whether PREPARE made it, and not a message of the protocol."""
+    source: str = ""
+    """The whole text of that PREPARE."""
 
     @property
     def type_oids(self) -> tuple[int, ...]:
@@ -150,7 +152,8 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
             inner = StatementBinder(
                 binder.catalog, binder.session, binder.compile_call, declared + [UNKNOWN] * (count - len(declared)), count
             )
-            return Prepare(tree.name, describe_general(msgspec.structs.replace(tree.statement, parameters=count), inner))
+            described = describe_general(msgspec.structs.replace(tree.statement, parameters=count), inner)
+            return Prepare(tree.name, msgspec.structs.replace(described, source=statement.text))
         case ExecuteStatement():
             # The executor replaces the call of a known one.
             raise UndefinedPreparedStatementError(f'prepared statement "{tree.name}" does not exist')

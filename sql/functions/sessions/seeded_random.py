@@ -12,12 +12,22 @@ _WORD = (1 << 64) - 1
 _FRACTION_BITS = 52
 
 
-def seeded_values(seed: float) -> Iterator[float]:
-    """Return the values that follow a seed.  Raises InvalidParameterError."""
-    if not -1 <= seed <= 1:
-        raise InvalidParameterError(f"setseed parameter {seed:g} is out of allowed range [-1,1]")
-    start = int(seed * ((1 << _FRACTION_BITS) - 1))
-    return _values(*[_mixed(start + step * 0x9E37_79B9_7F4A_7C15 & _WORD) for step in (1, 2)])
+class SeededValues:
+    """The values that follow a seed."""
+
+    def __init__(self, seed: float) -> None:
+        """Raises InvalidParameterError."""
+        if not -1 <= seed <= 1:
+            raise InvalidParameterError(f"setseed parameter {seed:g} is out of allowed range [-1,1]")
+        start = int(seed * ((1 << _FRACTION_BITS) - 1))
+        self._values = _values(*[_mixed(start + step * 0x9E37_79B9_7F4A_7C15 & _WORD) for step in (1, 2)])
+        self.position = (seed, 0)
+        """The seed, and the number of values drawn."""
+
+    def draw(self) -> float:
+        """Return the next value."""
+        self.position = (self.position[0], self.position[1] + 1)
+        return next(self._values)
 
 
 def _mixed(word: int) -> int:

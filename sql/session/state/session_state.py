@@ -6,8 +6,9 @@ Invariants:
 
 import difflib
 import sys
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from operator import attrgetter
+from typing import TYPE_CHECKING
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
@@ -36,6 +37,9 @@ from dsdb.sql.statistics.added_rows import AddedRows
 from dsdb.sql.types.styles.formats import read_date_style
 from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import Timestamp
+
+if TYPE_CHECKING:
+    from dsdb.sql.functions.sessions.seeded_random import SeededValues
 
 PREPARED_TIMES = 4
 """A prepared statement takes this many times the memory of its text."""
@@ -96,8 +100,10 @@ class SessionState:
     """Transactions that have ended, and statements outside one."""
     product = "dsdb"
     """For `version()`."""
-    random_values: Iterator[float] | None = None
+    random_values: "SeededValues | None" = None
     """The next values of random(); None before setseed()."""
+    preparations = 0
+    """Statements that it has prepared so far."""
     has_python_state = False
     """Whether its Python functions have left something in SD or GD."""
     transaction_id: int | None = None
@@ -235,6 +241,7 @@ class SessionState:
             self._prepared_memory.cover_or_fail(chars * PREPARED_TIMES, "the prepared statements of the session need")
             self._new_chars = 0
         self.prepared[name] = statement
+        self.preparations += 1
 
     def forget_statement(self) -> None:
         """Let go of the running statement's rows and transaction, in a copy that a cached plan keeps for its user and settings."""
