@@ -211,7 +211,7 @@ def _dump_rows(connection: "Connection", table: Statement, columns: Sequence[str
         try:
             with counted(f"Dumping {table.name}") as progress:
                 query = f"SELECT {', '.join(outputs) or '*'} FROM ONLY {name}"
-                return copy_out(connection, query, file, None, options, progress, has_nested_lists=False)
+                return copy_out(connection, query, file, None, options, progress, is_dump=True)
         except ArrayShapeError as error:
             outputs = outputs or [quoted(each[0]) for each in connection.execute(f"SELECT * FROM {name} LIMIT 0").description or ()]
             outputs[error.place] = f"CAST({outputs[error.place]} AS text) AS {outputs[error.place]}"

@@ -27,6 +27,7 @@ from dsdb.errors import DataError, IntegrityError, NotSupportedError, Operationa
 from dsdb.files.options import TEXT_FORMATS, FileOptions, is_true, options_of, reading_options
 from dsdb.files.text_pieces import BLOCK_BYTES
 from dsdb.large_imports import deferrable_imports
+from dsdb.protocol.messages import Column
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.scanner import masked
@@ -420,9 +421,12 @@ def copy_out(
     options: FileOptions,
     progress: Callable[[int], None] | None = None,
     *,
-    has_nested_lists: bool = True,
+    is_dump: bool = False,
 ) -> int:
-    """Write the result of a query to a file or a file object.  Returns the number of rows.  has_nested_lists: as in `for_clients`."""
+    """Write the result of a query to a file or a file object.  Returns the number of rows.
+
+    is_dump: refuse arrays that are not flat, and keep the scale of each plain DECIMAL.
+    """
     if file is None and options.format == "parquet":
         raise NotSupportedError("Parquet cannot be written to STDOUT", sqlstate="0A000", hint="Use a file, or Arrow.")
     result = connection.run_statement(select, ()).next_result()
@@ -434,8 +438,9 @@ def copy_out(
         schema = result.schema if isinstance(result, Streamed) else inline_batch(result).schema
         batches = _batches(result)
         if options.format in ("parquet", "arrow"):
-            source = stack.enter_context(spooled_for_scales(result.shape.columns, schema, batches))
-            schema, batches = for_clients(result.shape.columns, schema, source, has_nested_lists=has_nested_lists)
+            columns = [Column(each.name, each.type) if is_dump else each for each in result.shape.columns]
+            source = stack.enter_context(spooled_for_scales(columns, schema, batches))
+            schema, batches = for_clients(columns, schema, source, has_nested_lists=not is_dump)
         writer = writer_of(out, options, result.shape.columns, schema)
         if isinstance(writer, ParquetFileWriter):
             stack.callback(writer.close)

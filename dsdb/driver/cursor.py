@@ -22,6 +22,7 @@ from dsdb.driver.values import Description
 from dsdb.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ports.transaction_status import TransactionStatus
+from dsdb.sql.types.builtin.numeric import DECIMAL_PRECISION_MAX
 from dsdb.sql.types.sql_type import SqlType
 
 with deferrable_imports():
@@ -374,7 +375,7 @@ class Cursor:
 
     def fetch_polars(self) -> "polars.DataFrame":
         """Return the remaining rows as a Polars data frame."""
-        return self._fetch_whole(polars_frame)
+        return self._fetch_whole(polars_frame, digits_max=DECIMAL_PRECISION_MAX)
 
     def adbc_ingest(
         self,
@@ -578,12 +579,13 @@ class Cursor:
                 self._result.fail(interrupt)
             raise
 
-    def _fetch_whole(self, convert: "Callable[[pa.Table], T]", *, keeps_texts: bool = False) -> T:
+    def _fetch_whole(self, convert: "Callable[[pa.Table], T]", *, keeps_texts: bool = False, digits_max: int | None = None) -> T:
         """Convert the remaining rows, with types that hold them all."""
         import pyarrow as pa
 
         def converted(schema: "pa.Schema", received: "list[pa.RecordBatch]") -> T:
-            schema, batches = for_clients(self._check_has_rows().shape.columns, schema, received, keeps_texts=keeps_texts)
+            columns = self._check_has_rows().shape.columns
+            schema, batches = for_clients(columns, schema, received, keeps_texts=keeps_texts, digits_max=digits_max)
             return convert(pa.Table.from_batches(batches, schema))
 
         return self._fetch_received(converted)

@@ -3,6 +3,7 @@
 an enum              int64, the numbers of its labels   ─▶  dictionary of its labels, in their order; pandas: an ordered categorical
 an array of an enum  lists of int64                     ─▶  lists of strings
 a computed DECIMAL   text                               ─▶  decimal128 or decimal256 (`decimal_columns`)
+a column made of it  text                               ─▶  the same, also in arrays
 a wide DECIMAL(p,s)  text                               ─▶  decimal256, from 39 to 76 digits
 a row                binary                             ─▶  struct (`dsdb.sql.rows.row_structs`)
 several dimensions   lists with headers                 ─▶  nested lists
@@ -52,28 +53,30 @@ def for_clients(
     has_structs: bool = True,
     has_nested_lists: bool = True,
     keeps_texts: bool = False,
+    digits_max: int | None = None,
 ) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
     """Return a result's schema and batches with the types for clients.  May read some batches.  Raises DataError, also later.
 
     batches: an iterator is a stream; anything else is a whole result, which is read several times.
     has_structs: False keeps every value exactly: rows and wide decimals as their texts, and arrays as lists with their headers.
     has_nested_lists: False refuses all arrays that are not flat.
-    keeps_texts: a computed DECIMAL that no decimal of Arrow holds stays text, instead of an error.
+    keeps_texts: a computed DECIMAL that no decimal of Arrow holds stays text, instead of an error or a warning.
+    digits_max: the most digits of a computed DECIMAL, if the reader holds fewer than Arrow.
     """
     import pyarrow as pa
 
-    from dsdb.files.decimal_columns import as_decimals, decimal_type
+    from dsdb.files.decimal_columns import WIDE_DIGITS_MAX, Reader, decimal_converter
 
-    known = batches
-    if isinstance(batches, Iterator) and any(column.type == COMPUTED_NUMERIC or column.type.is_array for column in columns):
-        known = _first_batches(batches, READ_AHEAD_BYTES if any(column.type == COMPUTED_NUMERIC for column in columns) else 0)
+    known, is_whole = batches, True
+    if isinstance(batches, Iterator) and any(_needs_scale(column) or column.type.is_array for column in columns):
+        known, is_whole = _first_batches(batches, READ_AHEAD_BYTES if any(map(_needs_scale, columns)) else 0)
         batches = chain(known, batches)
+    reader = Reader(digits_max or WIDE_DIGITS_MAX, keeps_texts, is_whole)
     converters: dict[int, Callable[[pa.Array], pa.Array]] = {}
     for place, column in enumerate(columns):
         convert = _converter(column.type, has_structs)
-        if column.type == COMPUTED_NUMERIC:
-            wanted = decimal_type(batch.column(place) for batch in known)
-            convert = None if wanted is None and keeps_texts else partial(as_decimals, wanted=wanted, name=column.name)
+        if _needs_scale(column):
+            convert = decimal_converter(column, (batch.column(place) for batch in known), reader)
         if has_structs and (wide := _wide_decimal(column.type)) is not None:
             convert = partial(_as_wide, wide=wide, name=column.name, place=place)
         if has_structs and (column.type.is_array or column.type.is_row):
@@ -92,13 +95,19 @@ def for_clients(
     return schema, (pa.RecordBatch.from_arrays(converted(batch), schema=schema) for batch in batches)
 
 
-def _first_batches(batches: "Iterator[pa.RecordBatch]", bytes_min: int) -> "list[pa.RecordBatch]":
+def _needs_scale(column: Column) -> bool:
+    """Tell whether a column comes as text, and its values decide on its decimal type."""
+    return column.type == COMPUTED_NUMERIC or column.arrow_decimal is not None
+
+
+def _first_batches(batches: "Iterator[pa.RecordBatch]", bytes_min: int) -> "tuple[list[pa.RecordBatch], bool]":
+    """Take the start of a stream.  Also returns whether the stream has ended."""
     taken, size = [], 0
     for batch in batches:
         taken.append(batch)
         if (size := size + batch.nbytes) >= bytes_min:
-            break
-    return taken
+            return taken, False
+    return taken, True
 
 
 @contextlib.contextmanager
@@ -108,7 +117,7 @@ def spooled_for_scales(
     """Make a whole result of a stream, in bounded memory, if it has a computed DECIMAL.  Raises DatabaseError."""
     import pyarrow as pa
 
-    if all(column.type != COMPUTED_NUMERIC for column in columns):
+    if not any(map(_needs_scale, columns)):
         yield batches
         return
     with tempfile.SpooledTemporaryFile(SPOOLED_BYTES_MAX, prefix="dsdb-rows-") as file:

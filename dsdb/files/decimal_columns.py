@@ -1,24 +1,46 @@
-"""Converts computed DECIMALs, which the node sends as texts, to Arrow's decimals.
+"""Converts computed DECIMALs, and the columns that were made from them, from the node's texts to Arrow's decimals.
 
     avg(price)        on the wire, and as tuples    2.5000000000000000   3.33333333333333333333     the digits of PostgreSQL
                       in Arrow                      decimal128(38, 20)                              one scale for all values
 
-Invariants:
-- No value is rounded.  Only zeros at the end of a fraction are added or dropped.
+    if no decimal holds all values      computed                             with an `arrow_decimal`
+    too many digits after the point     rounded, with a warning              stays text, with a warning
+    NaN, infinity, too many before it   an error                             stays text, with a warning
 
-Not here: a stored column of type DECIMAL without a scale, which stays text.
+Invariants:
+- A value is rounded only if the widest decimal has no room for it, and a stored value never.
+
+Not here: a column that a user has declared as DECIMAL without a scale, which stays text.
 """
 
-from collections.abc import Iterable
+import warnings
+from collections.abc import Callable, Iterable
+from decimal import Decimal
+from functools import partial
 from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.errors import DataError
-from dsdb.sql.types.sql_type import COMPUTED_NUMERIC
+from dsdb.protocol.messages import Column
+from dsdb.sql.types.builtin.numeric import EXACT
+from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, SqlType
+from dsdb.storage.encoding.array_lists import headers_in, without_headers
+from dsdb.storage.encoding.row_arrow import with_items
 
 DIGITS_MAX, WIDE_DIGITS_MAX = 38, 76
+
+
+class Reader(NamedTuple):
+    """The needs of a way out.
+
+    digits_max: of its widest decimal.  keeps_texts: it makes numbers of texts by itself.  is_whole: it has seen all values.
+    """
+
+    digits_max: int
+    keeps_texts: bool
+    is_whole: bool
 
 
 class _Digits(NamedTuple):
@@ -28,28 +50,70 @@ class _Digits(NamedTuple):
     fraction: int
 
 
-def decimal_type(parts: Iterable[pa.Array]) -> pa.DataType | None:
-    """Return the type that holds all texts of a column: decimal128 if possible, else decimal256, else None."""
-    whole, needed, written = 1, 0, []
+def decimal_converter(column: Column, parts: Iterable[pa.Array], reader: Reader) -> Callable[[pa.Array], pa.Array] | None:
+    """Return the conversion for the texts of a column, or for flat lists of them; None if they stay texts.  parts: its known values."""
+    if column.type.is_array:
+        parts = (without_headers(lists, headers_in(lists)).flatten() for lists in parts)
+    needed, written = _measure(parts)
+    wanted = None if needed is None else _decimal_type(needed, written, column.arrow_decimal or COMPUTED_NUMERIC, reader)
+    if wanted is None and reader.keeps_texts:
+        return None
+    if wanted is None and column.arrow_decimal is not None:
+        problem = f"NaN, infinity, or more than {reader.digits_max} digits"
+        warnings.warn(f'the column "{column.name}" stays text, because it has {problem}: cast it to compute with it', stacklevel=2)
+        return None
+    if wanted is None and needed is not None and needed.whole < reader.digits_max:
+        wanted = _decimal(reader.digits_max, reader.digits_max - needed.whole)
+        problem = f"because all its values must fit into {reader.digits_max} digits"
+        warnings.warn(f'the column "{column.name}" is rounded to {wanted.scale} places, {problem}: round it, or cast it', stacklevel=2)
+        return lambda texts: _as_decimals(_rounded(texts, wanted.scale), wanted, column.name, reader.digits_max)
+    convert = partial(_as_decimals, wanted=wanted, name=column.name, digits_max=reader.digits_max)
+    return (lambda lists: with_items(lists, convert(lists.flatten()))) if column.type.is_array else convert
+
+
+def _measure(parts: Iterable[pa.Array]) -> tuple[_Digits | None, int | None]:
+    """Return the digits that the values need, None if one is no number; and their longest fraction, None without a value."""
+    whole, needed, written = 0, 0, []
     for texts in parts:
         if not _are_finite(texts):
-            return None
+            return None, None
         if texts.null_count < len(texts):
             digits = _digits(_without_zeros(texts))
             whole, needed = max(whole, digits.whole), max(needed, digits.fraction)
             written.append(_digits(texts).fraction)
-    scale = max(written, default=COMPUTED_NUMERIC.scale or 0)
-    for precision, make in ((DIGITS_MAX, pa.decimal128), (WIDE_DIGITS_MAX, pa.decimal256)):
-        if whole + needed <= precision:
-            return make(precision, min(scale, precision - whole))
+    return _Digits(max(whole, 1), needed), max(written, default=None)
+
+
+def _decimal_type(needed: _Digits, written: int | None, usual: SqlType, reader: Reader) -> pa.DataType | None:
+    """Return the type that holds all values: the usual one if possible, else decimal128, else decimal256, else None."""
+    scale = usual.scale or 0
+    if usual.precision is not None and needed.fraction <= scale and needed.whole <= usual.precision - scale:
+        return pa.decimal128(usual.precision if reader.is_whole else DIGITS_MAX, scale)
+    if written is not None:
+        scale = written if usual.precision is None else max(written, scale)
+    for precision in (DIGITS_MAX, reader.digits_max):
+        if sum(needed) <= precision:
+            return _decimal(precision, min(scale, precision - needed.whole))
     return None
 
 
-def as_decimals(texts: pa.Array, wanted: pa.DataType | None, name: str) -> pa.Array:
-    """Convert texts of a column.  wanted: from `decimal_type`, for these texts or earlier ones.  Raises DataError."""
+def _decimal(precision: int, scale: int) -> pa.DataType:
+    return (pa.decimal128 if precision <= DIGITS_MAX else pa.decimal256)(precision, scale)
+
+
+def _rounded(texts: pa.Array, scale: int) -> pa.Array:
+    unit = Decimal(1).scaleb(-scale)
+    if not _are_finite(texts):
+        return texts
+    return pa.array([text and format(EXACT.quantize(Decimal(text), unit), "f") for text in texts.to_pylist()], pa.string())
+
+
+def _as_decimals(texts: pa.Array, wanted: pa.DataType | None, name: str, digits_max: int) -> pa.Array:
+    """Convert texts of a column.  wanted: the type for these texts or earlier ones.  Raises DataError."""
     if wanted is None or not _are_finite(texts):
+        holder = "Arrow's decimals" if digits_max == WIDE_DIGITS_MAX else "the decimals of Polars"
         raise DataError(
-            f'the column "{name}" has a number that Arrow\'s decimals do not hold: NaN, infinity, or beyond {WIDE_DIGITS_MAX} digits',
+            f'the column "{name}" has a number that {holder} do not hold: NaN, infinity, or more than {digits_max} digits',
             sqlstate="22003",
             hint="Cast it to text or to DECIMAL(p,s), or fetch rows.",
         )

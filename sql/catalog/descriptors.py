@@ -95,6 +95,8 @@ class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     is_local: bool = True
     """False if its table has it only by inheritance, and so loses it with its parents."""
     not_null: NotNullDescriptor | None = None
+    arrow_decimal: SqlType | None = None
+    """Of a plain NUMERIC that was made from an expression: the type in which clients get it (`bind.queries.arrow_decimals`)."""
 
     @property
     def is_required(self) -> bool:

@@ -28,6 +28,7 @@ class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
 
     relation, attribute: oid and number of the column of a table or view that it is, as pg_attribute has them; 0 if it is computed.
     is_generated: that column is GENERATED ALWAYS AS (…).  exposed: its `exposed_type`, if that is not `type`.
+    arrow_decimal: of a plain NUMERIC that clients get as a decimal (`dsdb.sql.bind.queries.arrow_decimals`).
     """
 
     name: str
@@ -36,6 +37,7 @@ class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
     attribute: int = 0
     is_generated: bool = False
     exposed: SqlType | None = None
+    arrow_decimal: SqlType | None = None
 
     @property
     def exposed_type(self) -> SqlType:

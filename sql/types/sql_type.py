@@ -243,6 +243,17 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         return is_plain_decimal or self.name is TypeName.RECORD or self.has_key_bytes
 
     @property
+    def has_plain_decimals(self) -> bool:
+        """Return whether the type, or that of its items, is DECIMAL without modifiers and without a domain."""
+        return self.domain is None and (self.element or self) == NUMERIC
+
+    @property
+    def fixed_decimal(self) -> "SqlType | None":
+        """The type, or that of its items, if that is a DECIMAL(p,s) which Arrow and DuckDB hold as a number."""
+        item = self.element or self
+        return item.base if item.precision is not None and item.kind is Kind.DECIMAL else None
+
+    @property
     def has_sort_key(self) -> bool:
         """Return whether DuckDB must order keys instead of values: if they have spellings, or padding."""
         return self.has_spellings or DEFINITIONS[(self.element or self).name].is_padded

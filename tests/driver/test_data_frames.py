@@ -74,6 +74,9 @@ def test_the_last_batch_counts_for_the_scale(connection: Connection, tmp_path: P
     assert connection.execute(query).fetch_df()["x"].tolist() == wanted
     if kind.precision == 38:
         assert connection.execute(query).fetch_polars()["x"].to_list() == wanted
+    elif kind.scale:
+        with pytest.warns(UserWarning, match="rounded to 36 places"):
+            assert connection.execute(query).fetch_polars()["x"].to_list() == [*wanted[:-1], 0]
     else:
         with pytest.raises(dsdb.DataError, match="more than 38 digits"):
             connection.execute(query).fetch_polars()
@@ -83,7 +86,7 @@ def test_the_last_batch_counts_for_the_scale(connection: Connection, tmp_path: P
 
 @pytest.mark.usefixtures("small_batches")
 @pytest.mark.parametrize("rows", [2, 300])
-@pytest.mark.parametrize("last", ["Infinity", "1e-80"])
+@pytest.mark.parametrize("last", ["Infinity", "1e80"])
 def test_rows_that_arrow_refuses_can_still_be_fetched(connection: Connection, last: str, rows: int) -> None:
     for fetch in (lambda cursor: [x for (x,) in cursor], lambda cursor: cursor.fetch_df()["x"].tolist()):
         cursor = connection.execute(doubled(last, rows))

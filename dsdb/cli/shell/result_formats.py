@@ -20,7 +20,7 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import msgspec
 
-from dsdb.files.client_columns import for_clients
+from dsdb.files.client_columns import for_clients, spooled_for_scales
 from dsdb.files.unique_names import unique_names
 from dsdb.files.writing import ArrowWriter, ParquetFileWriter, RowWriter, json_value
 from dsdb.protocol.messages import Column
@@ -260,21 +260,26 @@ def write_markdown(result: Chunks, out: IO[str]) -> int:
 
 def write_arrow(result: Chunks, out: IO[bytes], schema: "pa.Schema") -> int:
     """Write an Arrow IPC stream.  Raises DataError."""
-    schema, batches = _typed_batches(result, schema)
-    return _write_batches(ArrowWriter(_Sink(out), schema), batches)
+    with _typed_batches(result, schema) as (schema, batches):
+        return _write_batches(ArrowWriter(_Sink(out), schema), batches)
 
 
 def write_parquet(result: Chunks, out: IO[bytes], schema: "pa.Schema") -> int:
     """Write a Parquet file.  Raises DataError."""
-    schema, batches = _typed_batches(result, schema)
-    with contextlib.closing(ParquetFileWriter(_Sink(out), schema)) as writer:
+    with _typed_batches(result, schema) as (schema, batches), contextlib.closing(ParquetFileWriter(_Sink(out), schema)) as writer:
         return _write_batches(writer, batches)
 
 
-def _typed_batches(result: Chunks, schema: "pa.Schema") -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
-    """Convert to the types for clients.  DECIMALs stay as the node sends them, because a text holds any later value of the stream."""
-    columns = [Column(column.name, TEXT) if column.type.plain == NUMERIC else column for column in result.columns]
-    return for_clients(columns, schema, result.batches())
+@contextlib.contextmanager
+def _typed_batches(result: Chunks, schema: "pa.Schema") -> "Iterator[tuple[pa.Schema, Iterator[pa.RecordBatch]]]":
+    """Convert to the types for clients.  A DECIMAL stays as the node sends it, unless its expression had a precision."""
+    columns = [Column(each.name, TEXT) if _stays_as_sent(each) else each for each in result.columns]
+    with spooled_for_scales(columns, schema, result.batches()) as batches:
+        yield for_clients(columns, schema, batches)
+
+
+def _stays_as_sent(column: Column) -> bool:
+    return column.type.plain == NUMERIC and (column.arrow_decimal is None or column.arrow_decimal.precision is None)
 
 
 def _write_batches(writer: RowWriter, batches: "Iterator[pa.RecordBatch]") -> int:

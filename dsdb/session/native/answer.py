@@ -43,7 +43,7 @@ def _encode_columns(columns: tuple[ResultColumn, ...]) -> msgspec.Raw:
         return cached[1]
     if len(_columns_cache) >= _COLUMNS_CACHED_MAX:
         _columns_cache.clear()
-    raw = encode_columns([Column(column.name, plain_type(column.type.base), column.exposed) for column in columns])
+    raw = encode_columns([Column(column.name, plain_type(column.type.base), column.exposed, column.arrow_decimal) for column in columns])
     _columns_cache[id(columns)] = (columns, raw)
     return raw
 

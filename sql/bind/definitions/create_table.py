@@ -21,13 +21,15 @@ from dsdb.sql.bind.definitions.tables import (
     table_for_rows,
 )
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, SqlError, SqlSyntaxError, WrongObjectTypeError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.partitions import PartitionBy
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.parse.schema.tables import CreateTableStatement, Like, TableElement
-from dsdb.sql.types.sql_type import TEXT, stored_type
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, TEXT, stored_type
 
 
 class CreateTable(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,4 +120,13 @@ def _table_of_query(statement: CreateTableStatement, query: WholeQuery, binder: 
     for each, column in zip(names, query.columns):
         check_storable(each, stored_type(column.type))
     types = [TEXT if column.type.is_unknown else stored_type(column.exposed_type) for column in query.columns]
-    return table_for_rows(name, list(zip(names, types)), binder)
+    table = table_for_rows(name, list(zip(names, types)), binder)
+    return msgspec.structs.replace(table, columns=(*map(_with_arrow_decimal, table.columns, query.columns), table.columns[-1]))
+
+
+def _with_arrow_decimal(column: ColumnDescriptor, output: ResultColumn) -> ColumnDescriptor:
+    """Let a new column of plain NUMERIC reach clients as its expression does."""
+    if not column.type.has_plain_decimals:
+        return column
+    decimal = COMPUTED_NUMERIC if output.type == COMPUTED_NUMERIC else output.arrow_decimal or output.type.fixed_decimal
+    return msgspec.structs.replace(column, arrow_decimal=decimal)

@@ -37,7 +37,7 @@ def column_ids(source: TableDescriptor, table: TableDescriptor) -> dict[int, int
 def inherited_column(column: ColumnDescriptor) -> ColumnDescriptor:
     """Return a column as a partition gets it.  As in PostgreSQL 15, that is without its identity."""
     identity = column.identity if column.identity is not None and column.identity.is_default else None
-    kept = {field: getattr(column, field) for field in ("default", "generated", "is_virtual", "storage", "compression")}
+    kept = {field: getattr(column, field) for field in ("default", "generated", "is_virtual", "storage", "compression", "arrow_decimal")}
     nullable = column.nullable or not column.passes_not_null
     return ColumnDescriptor(column_id=0, name=column.name, type=column.type, nullable=nullable, identity=identity, **kept)
 

@@ -119,8 +119,8 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: froz
 def with_copies(table: TableDescriptor, sources: Sequence[LikeSource], catalog: Catalog) -> TableDescriptor:
     """Return a new table with the indexes and comments that INCLUDING copies."""
     for source in sources:
-        for option, field in (("comments", "comment"), ("storage", "storage"), ("compression", "compression")):
-            if option in source.options:
+        for option, field in (("comments", "comment"), ("storage", "storage"), ("compression", "compression"), (None, "arrow_decimal")):
+            if option is None or option in source.options:
                 copied = {column.name: {field: getattr(column, field)} for column in source.table.columns}
                 table = _replace(table, columns=tuple([_replace(column, **copied.get(column.name, {})) for column in table.columns]))
         if "indexes" in source.options:

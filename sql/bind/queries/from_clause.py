@@ -83,11 +83,12 @@ from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.modifiers import is_limited
-from dsdb.sql.types.sql_type import DOUBLE
+from dsdb.sql.types.sql_type import DOUBLE, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
+    from dsdb.sql.bind.queries import arrow_decimals
     from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
     from dsdb.sql.bind.queries.views import as_referenced, bind_view
     from dsdb.sql.table.partitions.inheritance import inheritance_tree
@@ -236,6 +237,8 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     if node.args.get("sample") is not None:
         source.add_filter(_in_sample(state, node.args["sample"], source))
     columns, virtual = state.with_virtual(source, source.columns)
+    if table.is_materialized:
+        columns = arrow_decimals.of_materialized(state, table, columns)
     if SHOWS_HIDDEN.is_on(node):
         columns = columns_of(table, with_hidden(columns, table))
     relation = _named_relation(state, node, table, columns, reference)
@@ -363,13 +366,15 @@ def _referenced(state: QueryState, reference: ViewReference) -> TableDescriptor:
 
 def _bind_view(state: QueryState, node: exp.Table, view: TableDescriptor, reference: ViewReference | None) -> FromItem:
     bound = bind_view(state, view)
-    columns = list(map(_view_column, bound.columns, view.columns))
+    columns = list(map(_view_column, bound.columns, view.columns, arrow_decimals.of_view(bound)))
     relation = _named_relation(state, node, view, columns_of(view, columns), reference)
     return FromItem(tree=state.derived(bound.tree), relations=(relation,), visible=relation.columns, filterable=bound.filterable)
 
 
-def _view_column(found: RelationColumn, own: ColumnDescriptor) -> RelationColumn:
+def _view_column(found: RelationColumn, own: ColumnDescriptor, decimal: SqlType | None) -> RelationColumn:
     """Return an output of a view's query as the view's column, which exposes a modifier only if both have one."""
+    if decimal is not None and found.type.has_plain_decimals:
+        found = msgspec.structs.replace(found, arrow_decimal=decimal)
     if found.exposed is not None and not is_limited(own.type):
         found = msgspec.structs.replace(found, exposed=own.type)
     return msgspec.structs.replace(found, is_system=True) if own.hidden else found
@@ -600,7 +605,8 @@ def _with_visible(
             merged.append(msgspec.structs.replace(kept, exposed=exposed))
             continue
         value = state.merge_using_columns(*pair, side)
-        column = RelationColumn(name=pair[0].name, duckdb_name=state.duckdb_name(), type=value.type, exposed=exposed)
+        decimal = pair[0].arrow_decimal or pair[1].arrow_decimal
+        column = RelationColumn(name=pair[0].name, duckdb_name=state.duckdb_name(), type=value.type, exposed=exposed, arrow_decimal=decimal)
         merged.append(column)
         projections.append(Output(column.duckdb_name, value))
     if not projections:

@@ -103,5 +103,9 @@ def _strong_name(node: exp.Expr) -> str | None:
 
 def result_column(name: str, bound: Scalar) -> ResultColumn:
     """Return the result column of a bound expression."""
-    is_computed = isinstance(bound, Call) and bound.overload.result == "numeric" and bound.type == NUMERIC
-    return ResultColumn(name, COMPUTED_NUMERIC if is_computed else bound.type)
+    return ResultColumn(name, COMPUTED_NUMERIC if isinstance(bound, Call) and is_computed_numeric(bound) else bound.type)
+
+
+def is_computed_numeric(bound: Scalar) -> bool:
+    """Tell whether an expression computes a plain NUMERIC, and does not just pass one on."""
+    return isinstance(bound, Call) and bound.overload.result == "numeric" and bound.type == NUMERIC

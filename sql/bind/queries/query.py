@@ -187,7 +187,8 @@ def _merged_column(ours: RelationColumn, theirs: RelationColumn) -> RelationColu
     """Return the column of a set operation.  It has a domain or a modifier only if both sides have."""
     declared = ours.declared if ours.declared_type == theirs.declared_type else None
     exposed = exposed_by_both(ours, theirs)
-    return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared, exposed=exposed, origin=None)
+    nullable, decimal = ours.nullable or theirs.nullable, ours.arrow_decimal or theirs.arrow_decimal
+    return msgspec.structs.replace(ours, nullable=nullable, declared=declared, exposed=exposed, origin=None, arrow_decimal=decimal)
 
 
 def _plain(state: QueryState, bound: BoundQuery) -> tuple[Select, tuple[RelationColumn, ...]]:

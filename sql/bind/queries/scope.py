@@ -68,6 +68,8 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     """See `Scalar.exposed`."""
     origin: Origin | None = None
     """The column of a table or view whose values it has.  Clients look up its comment and NOT NULL, and update rows by it."""
+    arrow_decimal: SqlType | None = None
+    """See `arrow_decimals`.  It counts only while the column has plain decimals."""
 
     def __post_init__(self) -> None:
         if (base := self.type.evaluated) is not self.type:
@@ -115,6 +117,7 @@ def table_columns(table: TableDescriptor, *, is_in_c: bool = False) -> tuple[Rel
             duckdb_name="",
             type=each.type.with_collation(C_COLLATION) if is_in_c and not each.type.is_name else each.type,
             exposed=each.type.unkeyed if is_limited(each.type) else None,
+            arrow_decimal=each.arrow_decimal,
             nullable=each.nullable,
             ordinal=position,
             hidden=each.hidden and not is_virtual(table),

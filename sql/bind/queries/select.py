@@ -61,6 +61,7 @@ from dsdb.sql.types.sql_type import INT
 from dsdb.sqlglot_copy import exp
 
 with deferrable_imports():
+    from dsdb.sql.bind.queries import arrow_decimals
     from dsdb.sql.bind.queries.expansion import Expansions, with_expansions
     from dsdb.sql.bind.queries.row_locks import bind_locks
 
@@ -191,15 +192,15 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
                 raise SqlSyntaxError("SELECT * with no tables specified is not valid", position=position_of(raw))
             for found in scope.expand_star(star, position_of(raw)):
                 node = column(found.duckdb_name, found.declared_type, nullable=found.nullable, position=position_of(raw))
-                items.append(_item(state, None, node.exposing(found.exposed), found.name, found.origin))
+                items.append(_item(state, scope, None, node.exposing(found.exposed), found.name, found.origin))
             continue
         bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
         origin = origins.get(bound.name) if isinstance(bound, ColumnRef) else None
-        items.append(_item(state, raw, bound, output_name(raw, bound.type.name), origin))
+        items.append(_item(state, scope, raw, bound, output_name(raw, bound.type.name), origin))
     return items
 
 
-def _item(state: QueryState, raw: exp.Expr | None, bound: Scalar, name: str, origin: Origin | None) -> _Item:
+def _item(state: QueryState, scope: QueryScope, raw: exp.Expr | None, bound: Scalar, name: str, origin: Origin | None) -> _Item:
     output = RelationColumn(
         name=name,
         duckdb_name=state.duckdb_name(),
@@ -208,6 +209,8 @@ def _item(state: QueryState, raw: exp.Expr | None, bound: Scalar, name: str, ori
         nullable=bound.is_nullable,
         origin=origin,
     )
+    if bound.type.has_plain_decimals:
+        output = arrow_decimals.of_output(state, output, bound, scope)
     return _Item(raw=raw, bound=bound, column=output)
 
 

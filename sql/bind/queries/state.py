@@ -130,6 +130,8 @@ class QueryState:
         self.sources: list[BaseSource] = []
         self.user_names: dict[str, UserName] = {}
         """By DuckDB name, for EXPLAIN."""
+        self.arrow_decimals: dict[str, SqlType] = {}
+        """Those of the outputs of its queries, by DuckDB name (`arrow_decimals`)."""
         self.reads: list[NamedTable] = []
         """The tables and views that the statement names."""
         self.stored_reads: list[tuple[NamedTable, Access | None]] = []
@@ -161,6 +163,13 @@ class QueryState:
     def bind_query(self, node: exp.Expr, environment: Environment) -> BoundQuery:
         """Bind a query inside the statement."""
         return self._bind_query(self, node, environment)
+
+    def apart(self) -> "QueryState":
+        """Return a state for a query that is bound only for its types.  It needs no privileges, and the statement does not read it."""
+        context = msgspec.structs.replace(self.context, access=None, called=[], session_values=[], mismatches=[], times_in_views=set())
+        state = QueryState(self.catalog, self.database_id, self.database, context, self._bind_query)
+        state.is_definition = True
+        return state
 
     def note_names(self, relation: Relation) -> None:
         """Record the user's names for the columns of a relation.  Those that an inner query has named keep their names."""

@@ -186,4 +186,6 @@ def _result_column(found: RelationColumn, value: Scalar | None) -> ResultColumn:
     own = own if found.origin is None else ResultColumn(own.name, own.type, *found.origin)
     type_ = limited if (limited := found.declared_type.base) != found.type else own.type
     exposed = found.exposed_type
+    if found.arrow_decimal is not None and type_.has_plain_decimals:
+        own = msgspec.structs.replace(own, arrow_decimal=found.arrow_decimal)
     return msgspec.structs.replace(own, type=type_, exposed=None if exposed == type_ else exposed)

@@ -24,7 +24,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.cluster_settings import settings_since
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSIONS, ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import class_names
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -82,6 +82,8 @@ def _fits(value: object) -> bool:
         return all(map(_fits, value))
     if not isinstance(value, msgspec.Struct):
         return True
+    if isinstance(value, ColumnDescriptor) and value.arrow_decimal is not None:
+        value = msgspec.structs.replace(value, arrow_decimal=None)  # a node that ignores it reads and writes the same rows
     if _since(value) > formats.CLUSTER_OF_LAST_RELEASE:
         return False
     parts = msgspec.structs.astuple(value)

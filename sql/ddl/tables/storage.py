@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.bind.definitions.row_ttl import divide_options, with_ttl, without_ttl
 from dsdb.sql.bind.definitions.tables import checked_compression, checked_storage
@@ -32,6 +33,9 @@ from dsdb.sql.parse.schema.alter_actions import (
 )
 from dsdb.sql.session.state.result import Notice
 
+with deferrable_imports():
+    from dsdb.sql.catalog.options import arrow_decimal
+
 STATISTICS_TARGET_MAX = 10_000
 _replace = msgspec.structs.replace
 
@@ -45,7 +49,13 @@ def set_parameters(action: SetParameters, alteration: Alteration) -> None:
     """Set or reset parameters of the table, or of a column."""
     if action.column is not None:
         column = alteration.column(action.column)
-        alteration.replace_column(column, parameters=changed_parameters(column.parameters, action, OF_COLUMNS))
+        decimal = column.arrow_decimal
+        for name, value in action.parameters:
+            if name == arrow_decimal.ARROW_DECIMAL:
+                decimal = None if action.is_reset else arrow_decimal.read_arrow_decimal(value, column)
+        others = [each for each in action.parameters if each.name != arrow_decimal.ARROW_DECIMAL]
+        parameters = changed_parameters(column.parameters, _replace(action, parameters=tuple(others)), OF_COLUMNS)
+        alteration.replace_column(column, parameters=parameters, arrow_decimal=decimal)
         return
     for name, value in action.parameters:
         if name == "audit":

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.definitions.deparse.constraint_text import (
     Constraint,
     constraints_of,
@@ -43,6 +44,9 @@ from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.builtin.numeric import without_nan
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
+
+with deferrable_imports():
+    from dsdb.sql.catalog.options.arrow_decimal import arrow_decimal_parameters
 
 SERIALS = {TypeName.SMALLINT: "smallserial", TypeName.INT: "serial", TypeName.BIGINT: "bigserial"}
 
@@ -151,7 +155,7 @@ def storage_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     for column in table.columns:
         settings = [f"STATISTICS {column.statistics_target}"] if column.statistics_target >= 0 else []
         settings += [f"{word} {name}" for word, name in (("STORAGE", column.storage), ("COMPRESSION", column.compression)) if name]
-        settings += [f"({text})" for text in parameter_texts(column.parameters)]
+        settings += [f"({text})" for text in parameter_texts((*column.parameters, *arrow_decimal_parameters(column)))]
         actions += [f"ALTER {quoted_name(column.name)} SET {setting}" for setting in settings if not column.hidden]
     for index in (table.primary, *shown_indexes(table)):
         actions += [f"CLUSTER ON {quoted_name(index.name)}"] if index.is_clustered else []

@@ -3,6 +3,7 @@
 import contextlib
 import re
 import tempfile
+import warnings
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -60,9 +61,13 @@ def findings_of(clients: Clients, case: Case) -> Iterator[str]:
         ways |= {f"dump {case.dump_format}": partial(dumped, case.dump_format)}
     for name, way in ways.items():
         try:
-            if difference := _difference(name, way(clients, case.query), texts, types):
+            with warnings.catch_warnings(action="error", category=UserWarning):
+                rows = way(clients, case.query)
+            if difference := _difference(name, rows, texts, types):
                 yield f"{name}: {difference}"
         except (Exception, polars.exceptions.PanicException) as error:
+            if isinstance(error, UserWarning) and re.search("is rounded to", str(error)) and not name.startswith(("dump", "fetch_df")):
+                continue
             is_clear = any(re.search(names, name) and re.search(message, str(error)) for names, message in REFUSALS)
             if not isinstance(error, dsdb.DataError) or not is_clear or name.startswith("dump"):
                 yield f"{name}: {type(error).__name__}: {error}"
