@@ -63,3 +63,21 @@ def test_a_released_dump_replaces_its_placeholder_and_results_keep_their_arrow_t
         assert run(COLUMNS_WITH_MODIFIERS).fetchall() == []
         found = run("SELECT x, id * 1.2 AS y FROM above, t").fetch_arrow_table()
         assert list(map(str, found.schema.types)) == ["decimal128(38, 0)", "decimal128(12, 1)"]
+
+
+@pytest.mark.long
+def test_columns_that_0_6_made_from_expressions_leave_as_decimals(tmp_path: Path) -> None:
+    try:
+        source = source_of("75e770a5")
+    except subprocess.CalledProcessError:
+        pytest.skip("this clone lacks the release")
+    subprocess.run([sys.executable, "-c", PROGRAM, tmp_path / "store", RELEASED], cwd=source, check=True)
+    with dsdb.connect(str(tmp_path / "store"), autocommit=True) as connection:
+
+        def kind(name: str) -> str:
+            return str(connection.execute(f"SELECT x FROM {name}").fetch_arrow_table().schema.types[0])
+
+        assert [kind("kept"), kind("above"), kind("made")] == ["decimal128(12, 1)", "decimal128(12, 1)", "string"]
+        connection.execute("ALTER TABLE made ALTER x SET (arrow_decimal = on); CREATE TABLE later AS TABLE kept")
+        assert [kind("made"), kind("later")] == ["decimal128(38, 0)", "decimal128(12, 1)"]
+        assert connection.notices == [], "the cluster's version stays"
