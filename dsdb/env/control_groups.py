@@ -4,16 +4,23 @@ The process's own group and all groups above it count.  A container may see only
 """
 
 import os
+import re
 from pathlib import Path, PurePosixPath
 
 ROOT = Path("/")
 _MEMORY_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")
 """The first two are of version 2, where systemd writes MemoryMax= and MemoryHigh=."""
+_INHERITED_LIMIT = re.compile(r"^hierarchical_memory_limit ([0-9]+)$", re.MULTILINE)
+"""Version 1 reports the lowest limit of all groups above, also of those that a container cannot see."""
 
 
 def memory_limit_bytes(root: Path = ROOT) -> int | None:
     """Return the lowest limit of memory; None if there is none.  root: the directory with `proc` and `sys`."""
-    return min((limit for group in _groups("memory", root) for name in _MEMORY_FILES for limit in _numbers(group / name)), default=None)
+    limits = []
+    for group in _groups("memory", root):
+        limits += [limit for name in _MEMORY_FILES for limit in _numbers(group / name)]
+        limits += map(int, _INHERITED_LIMIT.findall(_text(group / "memory.stat")))
+    return min(limits, default=None)
 
 
 def usable_cores(root: Path = ROOT) -> int:

@@ -10,6 +10,8 @@ from dsdb.env.control_groups import usable_cores
 
 UNIT = "system.slice/dsdb.service"
 CORES = 16
+NO_LIMIT = "9223372036854771712"
+STAT = "cache 12\nhierarchical_memory_limit {}\nhierarchical_memsw_limit 7\ntotal_cache 12"
 
 
 def machine(root: Path, membership: str | None, files: dict[str, str]) -> Path:
@@ -31,7 +33,12 @@ def machine(root: Path, membership: str | None, files: dict[str, str]) -> Path:
         (None, {"memory.max": "4096"}, 4096),
         (f"4:memory:/{UNIT}\n1:cpu:/a\n0::/", {f"memory/{UNIT}/memory.limit_in_bytes": "512", "memory/a/memory.limit_in_bytes": "1"}, 512),
         ("4:memory:/docker/a:b", {"memory/memory.limit_in_bytes": "4096"}, 4096),
-        ("4:memory:/", {"memory/memory.limit_in_bytes": "9223372036854771712"}, None),
+        ("4:memory:/", {"memory/memory.limit_in_bytes": NO_LIMIT}, None),
+        ("4:memory:/pods/a/b", {"memory/memory.limit_in_bytes": NO_LIMIT, "memory/memory.stat": STAT.format(4096)}, 4096),
+        (f"4:memory:/{UNIT}", {f"memory/{UNIT}/memory.stat": STAT.format(4096), "memory/memory.stat": STAT.format(NO_LIMIT)}, 4096),
+        ("4:memory:/", {"memory/memory.limit_in_bytes": "1024", "memory/memory.stat": STAT.format(4096)}, 1024),
+        ("4:memory:/", {"memory/memory.stat": STAT.format(NO_LIMIT)}, None),
+        ("0::/", {"memory.max": "max", "memory.stat": "anon 12\nfile 34"}, None),
     ],
 )
 def test_the_lowest_limit_of_memory_applies(tmp_path: Path, membership: str | None, files: dict[str, str], limit: int | None) -> None:
