@@ -19,6 +19,7 @@ For one thread.
 import weakref
 from collections import OrderedDict, deque
 from collections.abc import Hashable, Sequence
+from itertools import islice
 from typing import Any, Generic, NamedTuple, TypeVar
 
 import pyarrow as pa
@@ -39,6 +40,8 @@ NARROW_COLUMNS, RELOADS = 3, 4
 """Another run is worth them once reads of few rows have loaded its pages RELOADS times over, if it has more than NARROW_COLUMNS."""
 MISSED_RUNS_MAX = 1 << 14
 """Runs whose misses are counted; beyond that all counts are forgotten."""
+SPANS_CHECKED = 4
+"""Cached spans that are checked for each new one.  So the outdated ones stay fewer than the others."""
 _ENTRY_FACTOR = 8
 """Memory of a decoded directory entry, in relation to its stored bytes."""
 _ARRAY_BYTES, _BATCH_BYTES, _REQUEST_BYTES, _CHUNK_BYTES = 256, 1024, 256, 128
@@ -119,6 +122,8 @@ class ColumnCache:
         self.bytes_max = bytes_max
         self._lent_bytes = 0
         self._forms: dict[Any, int] = {}
+        self._covers: OrderedDict[Span, Cover] = OrderedDict()
+        """Those of the cached spans, in the order in which they are checked."""
         self._orphans: deque[Hashable] = deque()
         """Keys of the values whose owners were freed since the last `_keep_of`.  Any thread may add to them."""
         self.writes = WriteTracker(self._values.drop)
@@ -264,8 +269,14 @@ class ColumnCache:
         """Return the visible rows of a span if they are cached; the caller checks their `Cover`."""
         return self._values.get(span)
 
-    def keep_span(self, span: Span, rows: Any, size_bytes: int) -> None:
-        """Cache the visible rows of a span."""
+    def keep_span(self, span: Span, rows: Any, cover: Cover, size_bytes: int) -> None:
+        """Cache the visible rows of a span, and drop some outdated spans.  Queries with ever new bounds would never replace them."""
+        for checked in list(islice(self._covers, SPANS_CHECKED)):
+            if (old := self._covers.pop(checked)).last_write > old.as_of:
+                self._values.drop(checked)
+            elif checked in self._values:
+                self._covers[checked] = old
+        self._covers[span] = cover
         self._values.put(span, rows, size_bytes + _BATCH_BYTES)
 
     def span_column(self, rows: object, form: int) -> Any:
@@ -325,6 +336,9 @@ class LruCache(Generic[T]):
         self._entries: OrderedDict[Hashable, _Entry[T]] = OrderedDict()
         self._inserted = 0
         self.size_bytes = self.objects = 0
+
+    def __contains__(self, key: Hashable) -> bool:
+        return key in self._entries
 
     def get(self, key: Hashable) -> T | None:
         """Return a value if it is cached, and mark it and all that it is made of as used."""

@@ -194,7 +194,7 @@ def _combine(
     if extents.excluded(request.bounds):
         return rows
     rows = replace(rows, cover=cover, extents=extents)
-    cache.keep_span(request.span, rows, sum(merged_bytes(*region.over) for region in found))
+    cache.keep_span(request.span, rows, cover, sum(merged_bytes(*region.over) for region in found))
     return rows
 
 

@@ -366,6 +366,17 @@ def test_scans_of_a_changing_table_leave_nothing_of_its_earlier_states(world: Wo
     assert sizes[-1][1] <= sizes[5][1]
 
 
+def test_scans_with_ever_new_bounds_leave_nothing_of_earlier_states(world: World) -> None:
+    sizes = []
+    for number in range(1, 41):
+        world.put({b"x": number})
+        span = Span(b"a%02d" % number, SPAN.end)
+        assert [*scan_tables(world.frozen(), Request(span, View(Timestamp(world.ts))), COLUMNS)][-1].batch.num_rows == 21
+        assert world.cache.span(span) is not None
+        sizes.append(world.cache.size_bytes)
+    assert sizes[-1] == sizes[5]
+
+
 def test_a_region_does_not_get_the_columns_of_a_freed_one() -> None:
     kept = ColumnCache()
     for number in range(20):
