@@ -45,6 +45,10 @@ from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender, abandon
 READ_KEYS_MAX = 512
 """Keys of one request, and of all requests of a round to this node's own store: 3 to 5 ms of work if they are not cached."""
 ROUND_KEYS_MAX = 8 * READ_KEYS_MAX
+ROUND_SCANS_MAX = 128
+"""Scans of one round: about as much work, if each returns few rows."""
+FEW_SCANS = 8
+"""Between more scans of this node's own store, other work may run.  Each may have to pass many deleted rows."""
 OVERLAPPED_KEYS_MIN = 16
 """Requests for fewer keys leave at the end of the turn, in one system call with other messages."""
 SCAN_BYTES_MAX = 4 * 1024 * 1024
@@ -261,7 +265,7 @@ class RangeReads(msgspec.Struct, eq=False):
         while cursors:
             # The next piece of a scan is its part in its first range, or in its last one if it runs backwards.
             pieces: dict[CachedRange, dict[Cursor, Span]] = {}
-            for cursor in cursors:
+            for cursor in cursors[:ROUND_SCANS_MAX]:
                 piece = cursor.span
                 if cursor.reached is not None:
                     piece = Span(piece.start, cursor.reached) if cursor.reverse else Span(cursor.reached, piece.end)
@@ -276,7 +280,8 @@ class RangeReads(msgspec.Struct, eq=False):
                 for (cursor, piece), part in zip(asked.items(), () if reply is None else (reply, *reply.more)):
                     if not cursor.take(piece, part):
                         ended.add(cursor)
-            cursors = list(filterfalse(ended.__contains__, cursors))
+            if cursors := list(filterfalse(ended.__contains__, cursors)):
+                await turn()
 
     def _scan_of(self, group: tuple[CachedRange, dict[Cursor, Span]]) -> _Read:
         """Return the request for the pieces of some scans in one range."""

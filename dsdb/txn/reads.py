@@ -46,7 +46,7 @@ from dsdb.txn.isolation.read_snapshot import LatchedSnapshot, ReadSnapshot, Unre
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
-from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, ExpectedLookups, RangeReads, ScanAsked
+from dsdb.txn.range_reads import FEW_SCANS, SCAN_ROWS_MAX, Cursor, ExpectedLookups, RangeReads, ScanAsked
 from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
@@ -477,7 +477,7 @@ class TxnReads(TxnWrites, eq=False):
         local, latched = self._services.local, None if snapshot.ts else self._begin_snapshot(snapshot)
         if (ts := snapshot.ts) is None and latched is None and local.serves(cursors[0].span.start):
             ts = await self._take_timestamp(snapshot)
-        calls, unfinished = [], []
+        calls, unfinished, is_many = [], [], len(cursors) > FEW_SCANS
         for cursor in cursors:
             terms = cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys, cursor.wanted
             if latched is not None:
@@ -493,6 +493,8 @@ class TxnReads(TxnWrites, eq=False):
                 unfinished.append(cursor)
             if local.disk.is_slow:
                 calls.clear()  # if this scan has shown that, the others become requests, which wait in threads
+            if is_many:
+                await turn()
         if not unfinished:
             return ts
         reads = RangeReads(self._sender, self.owner, ts, sequence, expected, latched, self._services.prefetch_trials)
