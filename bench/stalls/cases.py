@@ -30,6 +30,9 @@ ROUTINE = """DO $$ DECLARE total BIGINT := 0; r RECORD; BEGIN
     FOR i IN 1..{rows} LOOP total := total + i; END LOOP;
     FOR r IN SELECT * FROM loaded LIMIT {rows} LOOP total := total + r.amount; END LOOP;
 END $$"""
+CORRELATED = """SELECT id FROM meters WHERE id NOT IN (SELECT m.id FROM meters m JOIN readings r ON r.meter = m.id
+    AND r.at = (SELECT at FROM readings WHERE meter = m.id LIMIT 1))"""
+WIDE_COLUMNS, WIDE_TYPES = 300, ("INT", "TEXT", "FLOAT8", "NUMERIC")
 
 
 def _listed(text: str, count: int, separator: str = ", ") -> str:
@@ -78,6 +81,19 @@ def _executemany(database: Database) -> None:
         connection.cursor().executemany("INSERT INTO copied (id, v) VALUES (%s, %s)", rows)
     with _connect(database) as ours:
         ours.cursor().executemany("UPDATE copied SET v = ? WHERE id = ?", [row[::-1] for row in rows])
+
+
+def _copy_wide(database: Database) -> None:
+    """Load few rows, which take the transaction's buffer, and then many, which become blocks."""
+    lines = [f"{key}" + f"\t{key % 97}" * WIDE_COLUMNS + "\n" for key in range(max(database.rows // 20, 500))]
+    with psycopg.connect(database.url, autocommit=True) as connection:
+        for some in (lines[:20], lines[20:]):
+            with connection.cursor().copy("COPY wide FROM STDIN") as copy:
+                copy.write("".join(some))
+        for text in ("ANALYZE wide", "SELECT * FROM pg_stats", "SET executor = 'rows'"):
+            connection.execute(text)
+        with connection.cursor().copy("COPY wide TO STDOUT") as copy:
+            list(copy)
 
 
 def _changefeed(database: Database) -> None:
@@ -129,6 +145,7 @@ _COPIED = DISTURBANCES["copy-in"]
 _VIEWS = "CREATE VIEW v0 AS SELECT * FROM j0; " + "".join(
     f"CREATE VIEW v{at + 1} AS SELECT j.* FROM v{at} v JOIN j{at + 1} j ON j.id = v.next; " for at in range(7)
 )
+_WIDE = ", ".join(f"c{at} {WIDE_TYPES[at % len(WIDE_TYPES)]}" for at in range(WIDE_COLUMNS))
 FORMS = {
     "keys": _form(16_000, lambda count: (f"SELECT amount FROM j0 WHERE id IN ({_listed('?', count)})", [*range(count)])),
     "parameters": _form(16_000, lambda count: (f"SELECT id FROM j0 WHERE next IN ({_listed('?', count)})", [*range(count)])),
@@ -167,7 +184,21 @@ CASES = {
     "row-executor": _statements("SET executor = 'rows'", "SELECT v, count(*) FROM loaded WHERE id < {rows} / 5 GROUP BY 1 ORDER BY 2, 1"),
     "routine": _statements(ROUTINE.replace("{rows}", "{rows} / 10")),
     "lock-rows": _statements("BEGIN", "SELECT id FROM loaded WHERE id < {rows} / 10 FOR UPDATE", "COMMIT"),
+    "correlated": _statements(
+        "INSERT INTO readings SELECT n, n % 60 + 1, n FROM generate_series(1, least({rows}, 7200)) n",
+        "ANALYZE readings",
+        "BEGIN",
+        "DELETE FROM readings WHERE id <= least({rows}, 7200) * 5 / 6",
+        CORRELATED,
+        after=("DROP TABLE meters, readings",),
+    )._replace(
+        before=(
+            "CREATE TABLE meters (id INT PRIMARY KEY); INSERT INTO meters SELECT generate_series(1, 60)",
+            "CREATE TABLE readings (id INT PRIMARY KEY, meter INT, at FLOAT8); CREATE INDEX ON readings (meter, at)",
+        )
+    ),
     # Writes and schema changes.
+    "wide": Disturbance("", _copy_wide, (f"CREATE TABLE wide (id INT PRIMARY KEY, {_WIDE})",), ("DROP TABLE wide",)),
     "executemany": Disturbance("", _executemany, _COPIED.before, _COPIED.after),
     "upsert": _statements("INSERT INTO loaded SELECT * FROM loaded WHERE id < {rows} / 10 ON CONFLICT (id) DO UPDATE SET amount = 1"),
     "rollback": _statements("BEGIN", "UPDATE loaded SET amount = 2 WHERE id < {rows} / 10", "ROLLBACK"),

@@ -157,6 +157,10 @@ class SurveyRunner:
         part = await self._worker.run(gathering.part)
         return SurveyReply(part, tuple([piece for piece, _ in left]), left[-1].reason if left else None)
 
+    async def merge(self, part: TablePart, gathering: Gathering) -> None:
+        """Add a node's part to a table's statistics.  That takes a while for each column, so it runs in the worker thread."""
+        await in_turn_by_processor(self._worker.run, partial(gathering.merge, part))
+
     async def _add_together(self, few: list[pa.RecordBatch], gathering: Gathering) -> None:
         if few:
             await in_turn_by_processor(self._worker.run, partial(gathering.add, pa.concat_batches(few), 1.0))
@@ -306,7 +310,7 @@ class Surveyor:
             except (KvError, NotSent, ReplyLost, CallFailed) as error:
                 lost, reason = asked.pieces, _reason(error)
             else:
-                gathering.merge(reply.part)
+                await self._runner.merge(reply.part, gathering)
                 lost, reason = reply.left, reason if reply.reason is None else sentence(reply.reason)
             for piece in lost:
                 self._gatherer.correct_cache(piece, ReplyLost(reason))

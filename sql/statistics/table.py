@@ -98,7 +98,7 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
     def bounds_of(self, column: LayoutColumn) -> tuple[Datum, Datum]:
         """Return the smallest and the largest value of a column, or None if unknown.  Long texts are cut."""
         name = field_name(column.column_id)
-        if name not in self._bounds.column_names:
+        if not _has_column(self._bounds, name):
             return None, None
         least, most = array_to_datums(column, self._bounds.column(name).combine_chunks())
         return least, most
@@ -117,7 +117,7 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
         if column.column_id not in self._histograms:
             rows, name = self.sample_rows, field_name(column.column_id)
             expect_tokens(0 if rows is None else rows.num_rows // SORTED_PER_TOKEN)
-            sampled = [] if rows is None or name not in rows.column_names else array_to_datums(column, rows.column(name).combine_chunks())
+            sampled = [] if rows is None or not _has_column(rows, name) else array_to_datums(column, rows.column(name).combine_chunks())
             common = {value for value, _ in self.common_of(column)}
             # NaN has no place in the order.
             present: list[Any] = [value for value in sampled if value is not None and value == value]
@@ -176,3 +176,8 @@ def serialize_table(table: pa.Table) -> bytes:
 def deserialize_table(stored: bytes) -> pa.Table:
     """Read a table that `serialize_table` has serialized."""
     return pa.ipc.open_stream(stored).read_all()
+
+
+def _has_column(rows: pa.Table, name: str) -> bool:
+    """Look a name up.  `column_names` would build a list of all of them for each column of a wide table."""
+    return bool(rows.schema.get_field_index(name) >= 0)

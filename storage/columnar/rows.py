@@ -20,6 +20,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.caches.column_cache import WIDE_COLUMNS
 from dsdb.storage.columnar.caches.dead_spans import DeadSpans, KnownDeadSpans
 from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.scans import row_scan
@@ -39,6 +40,10 @@ RowChunk = tuple[list[bytes], list[bytes]]
 """User keys and row values."""
 Change = tuple[bytes, Timestamp]
 """A key, and the timestamp at which it changed."""
+FEW_ROWS = 256
+"""A scan of so few rows is not cut, because its reader may need all of them from one call."""
+STEP_VALUES, STEP_ROWS_MIN = 1 << 15, 32
+"""Values of a wide block that a longer scan builds in one call: some 20 ms.  Their bytes say little about that time."""
 _ALL_CHANGES = View(MAX_TIMESTAMP)
 """A search for changes in this view finds every later version, and stops at every intent."""
 
@@ -164,11 +169,18 @@ class FoldedRows:
     def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
         """Read the rows of a span up to some limits, but at least one."""
         known = self._dead.known()
+        if rows_max > FEW_ROWS and not only_keys:
+            rows_max = min(rows_max, self._step_rows(span, reverse) or rows_max)
         if not (known.spans and any(known.within(span, view.ts))):
             found = self._first_rows_of_block(span, view, reverse, rows_max, only_keys)
             if found is not None:
                 return found if found[2] <= bytes_max or len(found[0]) == 1 else _cut_to_size([*found[0]], [*found[1]], bytes_max)
         return _first_rows(self, self._blocks.reader, span, view, reverse, rows_max, bytes_max, only_keys)
+
+    def _step_rows(self, span: Span, reverse: bool) -> int | None:
+        """Return how many rows one call may build, if the span begins in a wide block."""
+        entry = next(self._blocks.entries(span, reverse=reverse), None)
+        return None if entry is None or len(entry.zones) < WIDE_COLUMNS else max(STEP_VALUES // len(entry.zones), STEP_ROWS_MIN)
 
     def _first_rows_of_block(self, span: Span, view: View, reverse: bool, rows_max: int, only_keys: bool) -> FirstRows | None:
         """The fast path: one run has all the first rows of a span, and the delta has nothing up to the last of them."""

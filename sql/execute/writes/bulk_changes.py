@@ -22,6 +22,7 @@ from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import Ordered, duplicate, values_of
+from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.column_changes import differing, only_columns
 from dsdb.sql.table.skipped_rows import check_not_missed
@@ -35,6 +36,8 @@ with deferrable_imports():
 
     from dsdb.sql.execute.writes.block_ingest import BlockIngest
 
+LOOP_COLUMNS_MAX = 64
+"""Columns that the event loop encodes itself: some milliseconds for any number of rows."""
 SLICE_ROWS = 2_048
 """Single rows that are encoded and buffered between two checkpoints: some milliseconds of work."""
 
@@ -170,12 +173,17 @@ async def _write_singles(index: IndexEntries, execution: Execution, reads_first:
         if not is_checked and (reads_first or _must_read_keys(index.rows, execution)):
             await _check_absent(index.rows, part, execution)
             is_checked = True
-        values = [b""] * len(part.keys) if part.are_all(RowAction.DELETE) else values_of(index.rows, part)
+        values = [b""] * len(part.keys) if part.are_all(RowAction.DELETE) else await _encoded(index.rows, part)
         is_deleted, is_inserted = (part.actions == RowAction.DELETE).tolist(), (part.actions == RowAction.INSERT).tolist()
         writes = zip(part.keys, [None if deletes else value for deletes, value in zip(is_deleted, values)])
         await write_keys(writes, () if is_checked else set(compress(part.keys, is_inserted)), execution)
         await turn()
     await execution.flush()
+
+
+async def _encoded(rows: TableRows, part: Ordered) -> list[bytes]:
+    """Return the stored values of rows.  Each column has a fixed cost, so a thread encodes those of a wide table."""
+    return await evaluate_in_thread(values_of, rows, part) if len(part.columns) > LOOP_COLUMNS_MAX else values_of(rows, part)
 
 
 async def write_keys(writes: Iterator[tuple[bytes, bytes | None]], new: Container[bytes], execution: Execution) -> None:

@@ -39,6 +39,8 @@ OVERLAY_ROWS_MAX, OVERLAY_BYTES_MAX = 16_384, 2 << 20
 """Rows from the delta that are decoded together, and their bytes.  The last region may exceed these."""
 STEP_BYTES = 1 << 20
 """Stored bytes of a block that one step decodes, as far as whole columns allow: some milliseconds."""
+STEP_COLUMNS = 64
+"""Columns that one step decodes, because each has a fixed cost."""
 FEW_ROWS_MAX = 64
 """Up to this number of rows of a block are read one by one, if the block is large enough (FEW_ROWS_SHARE)."""
 FEW_ROWS_SHARE = 32
@@ -82,7 +84,7 @@ def scan_steps(blocks: Blocks, request: Request, columns: Columns, *, at_once_ma
     forms, reached = _scan_forms(blocks, columns, dictionaries), request.span.start
     for chosen in region_groups(regions(blocks, request), at_once_max):
         for region, over in zip(chosen, decode_overlays(chosen, columns, dictionaries) if chosen else ()):
-            if region.entry is not None and region.entry.stored_bytes > 2 * STEP_BYTES and region.block_row_count > FEW_ROWS_MAX:
+            if region.entry is not None and region.block_row_count > FEW_ROWS_MAX and _needs_steps(region.entry, columns):
                 yield from _wide_steps(blocks, region, over, columns, dictionaries, reached)
             elif region.row_count:
                 batch, size_bytes = _cached_batch(blocks, region, over, columns, dictionaries, *forms)
@@ -91,12 +93,17 @@ def scan_steps(blocks: Blocks, request: Request, columns: Columns, *, at_once_ma
         yield Step(None, reached)
 
 
+def _needs_steps(entry: BlockEntry, columns: Columns) -> bool:
+    return entry.stored_bytes > 2 * STEP_BYTES or len(columns.target) > 2 * STEP_COLUMNS
+
+
 def _wide_steps(
     blocks: Blocks, region: Region, over: Sequence[Patch], columns: Columns, dictionaries: frozenset[int], start: bytes
 ) -> Iterator[Step]:
     """Read the region of a large block, some columns in each step."""
     assert region.entry is not None
-    width, arrays, size_bytes = len(region.entry.zones) * STEP_BYTES // region.entry.stored_bytes + 1, list[pa.Array](), 0
+    width = min(len(region.entry.zones) * STEP_BYTES // region.entry.stored_bytes + 1, STEP_COLUMNS)
+    arrays, size_bytes = list[pa.Array](), 0
     for at in range(0, len(columns.target), width):
         if at:
             yield Step(None, start)
