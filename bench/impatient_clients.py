@@ -50,6 +50,8 @@ class _Connection:
         self._answer = self.key = b""
         self.steps: Steps | None = None
         self.began, self.attempts = 0.0, 0
+        self.slowest_s = 0.0
+        """The longest wait for an answer."""
 
     def attempt(self, statements: Sequence[str]) -> Steps:
         if self._socket is None:
@@ -71,7 +73,7 @@ class _Connection:
 
     def _ask(self, message: bytes) -> Steps:
         assert self._socket is not None
-        self._answer = b""
+        self._answer, sent_at = b"", time.monotonic()
         try:
             self._socket.send(message)
             while self._answer[-6:-1] != _READY:
@@ -81,6 +83,7 @@ class _Connection:
                 self._answer = self._answer[-_KEPT_BYTES:] + data
         except OSError:
             self.close()
+        self.slowest_s = max(self.slowest_s, time.monotonic() - sent_at)
         return found[2].decode() if (found := _ERROR.search(self._answer)) else "" if self._socket else CLOSED
 
     def cancel(self) -> None:
@@ -136,6 +139,13 @@ class Clients:
                 if connection.steps is steps:
                     self._give_up(connection)
         return self._attempts
+
+    def take_slowest_s(self) -> float:
+        """Return the time of the slowest statement that has ended since the last call."""
+        slowest_s = max(connection.slowest_s for connection in self._all)
+        for connection in self._all:
+            connection.slowest_s = 0.0
+        return slowest_s
 
     def close(self) -> None:
         """Close all connections."""

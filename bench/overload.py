@@ -106,7 +106,7 @@ def measure(urls: Sequence[str], load: str, plan: Plan, leases_lost: Callable[[]
     with closing(Clients(urls, FEW_CONNECTIONS, LOADS[load], "never", TIMEOUT_S)) as few:
         few.offer(math.inf, CALM_S)
         capacity = max(len(in_time(few.offer(math.inf, CAPACITY_S), math.inf)), 1) / CAPACITY_S
-    found, timeout_s = {}, math.inf if plan.gives_up == "never" else TIMEOUT_S
+    found, timeout_s = {}, math.inf if plan.gives_up in ("never", "statement_timeout") else TIMEOUT_S
     with closing(Clients(urls, plan.connections, LOADS[load], plan.gives_up, TIMEOUT_S)) as clients:
         clients.connect()
         click.echo(f"  {load}: capacity {capacity:.0f}/s; at half of it {_median_ms(clients.offer(capacity / 2, CALM_S))}")

@@ -30,7 +30,7 @@ RESULTS = "results.json"
 def measure(experiment: Experiment, code: str = str(ROOT)) -> list[Result]:
     """Return an experiment's results.  code: a checkout, or a commit from version 0.5 on.  Raises RuntimeError."""
     with tempfile.TemporaryDirectory(prefix="dsdb-scale-out-") as directory:
-        _make_tree(tree := Path(directory), code)
+        make_tree(tree := Path(directory), code)
         command = sys.executable, "-m", __name__, msgspec.json.encode(experiment).decode()
         with subprocess.Popen(command, cwd=tree, env=os.environ | {"PYTHONHASHSEED": "0", "TMPDIR": directory}) as process:
             try:
@@ -62,7 +62,8 @@ def _git(*arguments: str) -> str:
     return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False).stdout
 
 
-def _make_tree(tree: Path, code: str) -> None:
+def make_tree(tree: Path, code: str) -> None:
+    """Fill a folder with this benchmark and the `dsdb` of a checkout or a commit.  Raises RuntimeError."""
     paths = [f"bench/scale_out/{name}" for name in ADAPTERS]
     if ((source := Path(code).resolve()) / "dsdb").is_dir():
         adapters = {path: (source / path).read_text() for path in paths if (source / path).exists()}

@@ -25,7 +25,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import CURRENT
-from dsdb.session.admission import LAG_HIGH_S, LAG_SAMPLE_S_MAX
+from dsdb.session.admission import LAG_HIGH_S, LAG_UNSAFE_S
 
 FOREGROUND: Method[ForegroundReport, None] = Method(91, "foreground", MethodKind.ONEWAY, ForegroundReport, None)
 
@@ -45,6 +45,8 @@ SAME_RATE = 0.7
 """A queue does not count while the rate is within this factor of the last one without a queue: long work only delays a light load."""
 LAG_BEATS = 3
 """A node reports the median lag of so many beats."""
+LAG_REPORTED_S_MAX = 1.1 * LAG_UNSAFE_S
+"""A report stands for many sweeps of a gateway, each of which reduces its slots by the excess."""
 STANDING_BEATS = 8
 """Beats for which a report is not repeated, unless the state changes."""
 
@@ -93,7 +95,7 @@ class Foreground:
             if self._traffic.is_steady:
                 lags.append(trio.current_time() - due)
                 if (lag_s := sorted(lags)[LAG_BEATS // 2]) > LAG_HIGH_S:
-                    report = replace(report, lag_s=min(lag_s, LAG_SAMPLE_S_MAX))
+                    report = replace(report, lag_s=min(lag_s, LAG_REPORTED_S_MAX))
             if self._traffic.scheduler is not None:
                 report = replace(report, has_long=running.has_long, is_behind=self._last.is_behind and bool(running.sessions))
                 running.has_long = False
@@ -154,7 +156,7 @@ class Foreground:
         self._last = report
         self._traffic.hear(self._node_id, report)
         state = tuple(map(bool, astuple(report)))
-        is_known = self._beats_left > 0 and state == self._standing
+        is_known = self._beats_left > 0 and state == self._standing and report.lag_s <= LAG_UNSAFE_S
         self._standing, self._beats_left = state, self._beats_left - 1 if is_known else STANDING_BEATS
         report = replace(report, stands_for=self._beats_left)
         for entry in () if is_known else self._directory.entries():

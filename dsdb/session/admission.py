@@ -4,10 +4,16 @@
                     └▶ queue ─▶ clients are patient: oldest first, for as long as it takes
                              └▶ many clients give up: newest first, and the others get 53000 shortly before they would give up
 
-Each sweep of the sessions counts the slots anew, without the transactions that are idle or wait.  It also adapts their number: that falls
-while the event loop lags, here or at a leaseholder, so Raft and liveness find short loop iterations.
+Each sweep of the sessions counts the slots anew, without the transactions that are idle or wait.  It also adapts their number.
+A queue puts the whole wait of a transaction into its first statement, which fails clients that limit the time of each statement.
+So the number depends on what clients have shown:
+
+    nobody gives up               as many as want to run, unless an event loop lags so much that leases are in danger
+    they give up on statements    as many as keep the running statements short
+    they give up on transactions  as few as keep the node busy, so that the running transactions are short
 
 Invariants:
+- While no client gives up and no lease is in danger, a transaction waits only for the few sweeps in which the slots multiply.
 - A transaction waits at most once, and has had no effect by then.  A session with locks never waits.
 - No transaction counts for longer than a few seconds, so the queue always moves.
 - A transaction is refused only if clients of its tenant have given up, and many clients have done so for at least a second.
@@ -19,7 +25,8 @@ Not here: what a session uses (`session`), and the reports of leaseholders (`dsd
 import enum
 import math
 import re
-from collections import Counter, OrderedDict
+import sys
+from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Mapping
 from itertools import islice
 from typing import ClassVar, NamedTuple
@@ -34,13 +41,19 @@ from dsdb.timeline import Purpose
 
 # The number of slots.
 SLOTS, SLOTS_LAGGING, SLOTS_MIN = 32, 16, 4
-"""Slots of a calm node; the fewest to which lag reduces them; the fewest while clients give up."""
+"""Slots at the start; the fewest to which lag reduces them; the fewest while clients give up."""
 RESERVED_SLOTS = 8
 """Further slots for administrators.  They are limited, because applications connect as superusers too."""
 FALL, RISE, DECAY = 0.93, 1.02, 0.998
 """Factors of the number of slots at each sweep.  Unused slots decay slowly, so that the next burst finds them."""
+LAG_SAFE_S, LAG_UNSAFE_S = 0.5, 0.75
+"""Lags of an event loop below which the slots may grow, and above which they must fall.  A store's support lasts for the second."""
+RISE_MAX = 4.0
+"""The factor while nobody gives up, as far as the lag stays safe."""
+RISE_FAR_BELOW, FAR_BELOW = 1.1, 4
+"""The factor while clients give up on statements, but the running ones are so many times younger than they need to be."""
 LAG_HIGH_S = 0.02
-"""Average lag of an event loop above which the slots become fewer."""
+"""Average lag above which the slots become fewer while clients give up on transactions."""
 LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
 """On a busy node, a lower lag has the same effect while the median age of the transactions is above this."""
 LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
@@ -56,8 +69,8 @@ CONVOY_S = 30.0
 
 # The queue in an overload.
 AGE_PART, STALE_PART, REFUSAL_PART = 0.25, 0.6, 0.75
-"""Parts of the clients' patience: the target for the median age of admitted transactions, and the waits after which a transaction comes
-last, and is refused.  Earlier refusals bring more retries.  After later ones clients time out and reconnect, which costs far more."""
+"""Parts of the clients' patience: the target for the median age of admitted work, and the waits after which a transaction comes last,
+and is refused.  Earlier refusals bring more retries.  After later ones clients time out and reconnect, which costs far more."""
 REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
 REFUSALS_MAX = 64
 """At one sweep."""
@@ -75,6 +88,13 @@ OVERLOAD_S_MIN = 3.0
 """An overload ends after so long without that evidence, or after twice the clients' patience."""
 PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
 """Bounds of the estimated patience: from above, and from below as a part of its peak."""
+EARLY_AGE_PART, RUNNING_KEPT = 0.5, 3 * GIVEN_UP_MIN
+"""A client gives up *early* if its statement has less than this part of the transaction's age.  Clients limit whole transactions if
+GIVEN_UP_MIN of the last so many have done that."""
+SAME_WAIT = 1.25
+"""Waits within this factor count as equal."""
+TRANSACTIONS_LIMITED_S = 30.0
+"""That evidence expires after this time.  The queue cannot renew it, because clients of both kinds give up there."""
 
 TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
@@ -108,6 +128,14 @@ class Usage(enum.Enum):
     """It waits for a lock or a range, and has a slot only in an overload with a convoy, which further transactions would lengthen."""
 
 
+class Running(NamedTuple):
+    """An admitted transaction at a sweep.  Its ages lack the wait for admission."""
+
+    usage: Usage
+    transaction_s: float
+    statement_s: float
+
+
 class Tenant(NamedTuple):
     """The sessions that share one queue."""
 
@@ -118,6 +146,10 @@ class Tenant(NamedTuple):
 
 def _tenant_of(session: SessionState) -> Tenant:
     return Tenant(session.database, session.login_user, session.settings["application_name"])
+
+
+def _median(ages_s: list[float]) -> float:
+    return sorted(ages_s)[len(ages_s) // 2] if ages_s else 0.0
 
 
 class _Waiter(Pending[bool], kw_only=True):
@@ -146,6 +178,28 @@ class Overload:
         self._began = self._seen_at = self._noted_at = -math.inf
         self._count = self._waited_s = 0.0
         """Fading sums of the clients that have given up, and of their waits."""
+        self.limits_transactions_until = -math.inf
+        """Until then clients are taken to limit the time of whole transactions, and not only that of each statement."""
+        self._running = deque[tuple[float, float]](maxlen=RUNNING_KEPT)
+        """The last clients that have given up on admitted transactions: when, and the statement's age; infinite unless that was early."""
+        self._early_s = 0.0
+        """The mean of these ages at the last evidence."""
+        self._short_waits = 0
+        """Consecutive clients that have given up in the queue after no longer a time than that."""
+
+    def note_running(self, now: float, *, transaction_s: float, statement_s: float) -> None:
+        """Count a client that gives up on an admitted transaction, with the ages of that and of its statement."""
+        self._running.append((now, statement_s if statement_s < EARLY_AGE_PART * transaction_s else math.inf))
+        early = [age_s for at, age_s in self._running if age_s < math.inf and now - at < OVERLOAD_S_MIN]
+        if self.patience_s and len(early) >= GIVEN_UP_MIN:
+            self.limits_transactions_until, self._early_s = now + TRANSACTIONS_LIMITED_S, sum(early) / len(early)
+
+    def note_queued(self, waited_s: float) -> None:
+        """Count a client that gives up in the queue."""
+        self._short_waits = self._short_waits + 1 if waited_s < SAME_WAIT * self._early_s else 0
+        if self._short_waits >= GIVEN_UP_MIN:
+            # So it was the statements that took too long.  A pause of the node had made their transactions old.
+            self.limits_transactions_until, self._early_s = -math.inf, 0.0
 
     def note(self, now: float, tenant: Tenant, waited_s: float, *, weight: int, clients: int, queued: int) -> None:
         """Count a client that gives up.  weight: for how many it stands; clients: all that wait or run; queued: its tenant's."""
@@ -185,6 +239,8 @@ class Admission(TransactionSlots):
     def __init__(self) -> None:
         super().__init__()
         self.limit = SLOTS
+        self._fixed_limit = 0
+        """The limit that the operator has chosen; 0 if it adapts."""
         self.waiting: dict[SessionState, _Waiter] = {}
         """The oldest first."""
         self._queues: dict[Tenant, OrderedDict[SessionState, _Waiter]] = {}
@@ -199,7 +255,8 @@ class Admission(TransactionSlots):
         self._unblocked = 0.0
         """Such waits that have succeeded in about the last second."""
         self.swept_at = -math.inf
-        self._lag_s = 0.0
+        self._lag_s = self._last_lag_s = 0.0
+        """The average lag of the sweeps, and the last one."""
         self.is_busy = False
         """Whether short statements fill the node."""
         self._rates: dict[Tenant, float] = {}
@@ -215,6 +272,13 @@ class Admission(TransactionSlots):
         self.queued = self.refused = self.abandoned = 0
         """Transactions since the start that have waited, were refused, and whose clients gave up in the queue."""
         self.waited_s = 0.0
+
+    def configure(self, *, is_enabled: bool, slots: int) -> None:
+        """Obey the cluster's settings.  slots: their fixed number, or 0 to adapt it."""
+        fixed = slots if is_enabled else sys.maxsize
+        if fixed != self._fixed_limit:
+            self._fixed_limit, self.limit = fixed, fixed or SLOTS
+            self.admit_next()
 
     @property
     def is_overloaded(self) -> bool:
@@ -342,8 +406,11 @@ class Admission(TransactionSlots):
             islice(fresh, TENANTS_COMPARED), key=lambda each: (databases[each.database], roles[each.role]), default=next(iter(queues))
         )
 
-    def note_given_up(self, session: SessionState, waited_s: float) -> None:
-        """Record that a client no longer waits for its transaction.  That is evidence only if a crowd has delayed it."""
+    def note_given_up(self, session: SessionState, waited_s: float, statement_s: float) -> None:
+        """Record that a client no longer waits for its transaction.  That is evidence only if a crowd has delayed it.
+
+        waited_s: the time that the client has limited, as far as it is known.  statement_s: that since its last statement began.
+        """
         waiter, overload = self.waiting.get(session), self._overload
         if waiter is not None:
             # The client may have been idle since its BEGIN, or have waited for its log-in before that.
@@ -358,30 +425,41 @@ class Admission(TransactionSlots):
             if self.waiting and not overload.patience_s:
                 # Nothing commits until the order changes, and that causes no errors.  So it needs less evidence than refusals do.
                 clients = min(clients, round(sum(self._rates.values())))
-            overload.note(trio.current_time(), tenant, waited_s, weight=weight, clients=clients, queued=queued)
+            overload.note(now := trio.current_time(), tenant, waited_s, weight=weight, clients=clients, queued=queued)
+            if waiter is None:
+                self._note_running(now, waited_s, statement_s)
+            else:
+                overload.note_queued(waited_s)
+
+    def _note_running(self, now: float, transaction_s: float, statement_s: float) -> None:
+        # The statement may have waited in its socket for a whole iteration of the loop.
+        statement_s = max(statement_s, now - self.swept_at, self._last_lag_s)
+        was_limited = now < self._overload.limits_transactions_until
+        self._overload.note_running(now, transaction_s=transaction_s, statement_s=statement_s)
+        if not was_limited and now < self._overload.limits_transactions_until and not self._fixed_limit:
+            self.limit = min(self.limit, SLOTS)
 
     @property
     def is_calm(self) -> bool:
         """Whether nothing waits, and all is as at the start."""
-        return self.limit == SLOTS and not (self.waiting or self._overload.patience_s or self._contenders)
+        return self.limit in (SLOTS, sys.maxsize) and not (self.waiting or self._overload.patience_s or self._contenders)
 
-    def sweep(self, now: float, lag_s: float, usages: Mapping[SessionState, tuple[Usage, float]]) -> None:
-        """Count the slots anew, adapt their number, and admit or refuse.  usages: with the time since the admission."""
+    def sweep(self, now: float, lag_s: float, usages: Mapping[SessionState, Running]) -> None:
+        """Count the slots anew, adapt their number, and admit or refuse."""
         self._overload.review(now)
         patience_s = self._overload.patience_s
-        blocked = {session for session, (usage, _) in usages.items() if usage is Usage.WAIT}
+        blocked = {session for session, running in usages.items() if running.usage is Usage.WAIT}
         kept = math.exp(self.swept_at - now)
         self._rates = {tenant: rate * kept for tenant, rate in self._rates.items() if rate >= 1}
         self._unblocked = self._unblocked * kept + len(self._blocked - blocked)
         self._blocked, self.swept_at = blocked, now
         self._contenders = set(usages) if self._unblocked * CONVOY_S > len(blocked) else usages.keys() - blocked
-        ages = {
-            session: age_s
-            for session, (usage, age_s) in usages.items()
+        self.slots = {
+            session
+            for session, (usage, age_s, _) in usages.items()
             if age_s < max(COUNTED_S, patience_s) and (usage is Usage.SHORT or (patience_s and session in self._contenders))
         }
-        self.slots = set(ages)
-        self._adapt(lag_s, age_s=sorted(ages.values())[len(ages) // 2] if ages else 0.0)
+        self._adapt(lag_s, [usages[session] for session in self.slots])
         self.admit_next()
         if self.is_refusing:
             self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), REFUSAL_S_MAX))
@@ -390,18 +468,42 @@ class Admission(TransactionSlots):
         """Record that a statement has failed, so that the end of its wait is no progress."""
         self._blocked.discard(session)
 
-    def _adapt(self, lag_s: float, *, age_s: float) -> None:
+    def _adapt(self, lag_s: float, running: list[Running]) -> None:
+        remote_lag_s = self.remote_lag_s(len(running) // 4 + 1)
+        lasting_lag_s, self._last_lag_s = max(min(lag_s, self._last_lag_s), remote_lag_s), lag_s
         self._lag_s += LAG_WEIGHT * (min(lag_s, LAG_SAMPLE_S_MAX) - self._lag_s)
-        lag_s = max(self._lag_s, self.remote_lag_s(len(self.slots) // 4 + 1))
-        self.stalled_s = STALLED_S + STALLED_LAGS * lag_s
-        if age_s > AGE_PART * self._overload.patience_s > 0:
-            self.limit = max(min(self.limit, len(self.slots)) * FALL, SLOTS_MIN)
-        elif lag_s > (LAG_BUSY_S if self.is_busy and age_s > AGE_HIGH_S else LAG_HIGH_S) and self.limit >= SLOTS_LAGGING:
+        average_lag_s = max(self._lag_s, min(remote_lag_s, LAG_SAMPLE_S_MAX))
+        self.stalled_s = STALLED_S + STALLED_LAGS * average_lag_s
+        if self._fixed_limit:
+            return
+        if self.swept_at < self._overload.limits_transactions_until:
+            self._keep_transactions_short(average_lag_s, _median([each.transaction_s for each in running]))
+        elif lasting_lag_s > LAG_UNSAFE_S:
+            self.limit = max(min(self.limit, len(running)) * LAG_UNSAFE_S / lasting_lag_s, min(self.limit, SLOTS_LAGGING))
+        elif self._overload.patience_s:
+            age_s = max(_median([each.statement_s for each in running]), lasting_lag_s)
+            self._keep_short(age_s, RISE if self._is_too_old(FAR_BELOW * age_s) else RISE_FAR_BELOW)
+        else:
+            self._keep_short(0.0, min(max(LAG_SAFE_S / max(lag_s, remote_lag_s, LAG_BUSY_S), 1.0), RISE_MAX))
+
+    def _keep_transactions_short(self, lag_s: float, age_s: float) -> None:
+        is_lagging = lag_s > (LAG_BUSY_S if self.is_busy and age_s > AGE_HIGH_S else LAG_HIGH_S)
+        if is_lagging and self.limit >= SLOTS_LAGGING and not self._is_too_old(age_s):
             self.limit = max(self.limit * FALL, SLOTS_LAGGING)
-        elif self.waiting:
-            self.limit *= RISE
+        else:
+            self._keep_short(age_s, RISE)
+
+    def _is_too_old(self, age_s: float) -> bool:
+        return age_s > AGE_PART * self._overload.patience_s > 0
+
+    def _keep_short(self, age_s: float, rise: float) -> None:
+        """Reduce the slots if the running work is too old for its clients, and else follow the demand."""
+        if self._is_too_old(age_s):
+            self.limit = max(min(self.limit, len(self.slots)) * FALL, SLOTS_MIN)
+        elif self.waiting and len(self.slots) + len(self.waiting) > self.limit:
+            self.limit *= rise
         elif self.limit < SLOTS:
-            self.limit = min(self.limit * RISE, SLOTS)
+            self.limit = min(self.limit * rise, SLOTS)
         elif len(self.slots) < self.limit / 2:
             self.limit = max(self.limit * DECAY, SLOTS)
 

@@ -23,7 +23,7 @@ import trio
 from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.errors import ProtocolError
 from dsdb.scheduler import FREE_SLICES, Work, begin_work
-from dsdb.session.admission import SLOTS_LAGGING, Admission, Usage
+from dsdb.session.admission import SLOTS_LAGGING, Admission, Running, Usage
 from dsdb.session.backlog import Backlog
 from dsdb.session.limits import SessionLimits
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
@@ -252,7 +252,10 @@ class Session:
         self.limit_last_send()
 
     def _note_given_up(self) -> None:
-        self._running_statements.admission.note_given_up(self.state, self._transaction_age_s(self._now()))
+        now = self._now()
+        statement_s = now - self._began
+        waited_s = statement_s if self.running_id and now >= self.deadline else self._transaction_age_s(now)
+        self._running_statements.admission.note_given_up(self.state, waited_s, statement_s)
 
     def _admitted_s(self, now: float) -> float:
         """Return the time of the running statement, without its wait for admission."""
@@ -262,9 +265,9 @@ class Session:
         transaction = self.state.transaction
         return now - self._began if transaction is None else (self.executor.now() - transaction.now) / 1e6
 
-    def usage(self, now: float) -> tuple[Usage, float] | None:
-        """Return what its transaction does, and the time since its admission; None if it needs no slot."""
-        state, admission, usage = self.state, self._running_statements.admission, Usage.SHORT
+    def usage(self, now: float) -> Running | None:
+        """Return what its transaction does; None if it needs no slot."""
+        state, admission, usage, running_s = self.state, self._running_statements.admission, Usage.SHORT, 0.0
         if not self.running_id:
             # The next statement may wait in the socket, unless the loop has polled since.
             if state.needs_admission or self._idle_since < admission.swept_at - self.limits.sweep_seconds:
@@ -278,7 +281,7 @@ class Session:
                 if purpose not in _STALLED_USAGES or self.is_interrupted:
                     return None
                 usage = _STALLED_USAGES[purpose]
-        return usage, min(self._transaction_age_s(now), now - state.admitted_at)
+        return Running(usage, min(self._transaction_age_s(now), now - state.admitted_at), running_s)
 
     def limit_last_send(self) -> None:
         """If the session was interrupted to end, wait only briefly for a client that does not take the rest of a message."""
@@ -322,8 +325,8 @@ class Session:
         elif now >= self._transaction_deadline:
             self._end_long_transaction()
         elif now >= self.deadline:
-            self.deadline = NEVER
             self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
+            self.deadline = NEVER
         elif now - self._began >= self.limits.watch_seconds:
             self.watch()
         return is_behind

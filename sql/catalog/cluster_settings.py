@@ -115,6 +115,24 @@ CLUSTER_SETTINGS = {
     setting.name: setting
     for setting in (
         ClusterSetting(
+            name="admission",
+            kind=SettingKind.WORD,
+            words=("off", "on"),
+            default=1,
+            least=0,
+            most=1,
+            description="In an overload, transactions may wait before their first statement, and may be refused.",
+        ),
+        ClusterSetting(
+            name="admission_slots",
+            kind=SettingKind.COUNT,
+            default=0,
+            least=1,
+            most=100_000,
+            is_off_at_zero=True,
+            description="Transactions that each node runs at a time, while further ones wait; 0: the node adapts the number.",
+        ),
+        ClusterSetting(
             name="audit_bytes",
             kind=SettingKind.BYTES,
             default=0,

@@ -30,6 +30,8 @@ from tests.sim.simulated_time import freezer
 
 def test_defaults_match_the_modules_that_use_them() -> None:
     parts = {
+        "admission": 1,
+        "admission_slots": 0,
         "audit_bytes": 0,
         "check_bytes_per_s": StoreConfig().check_bytes_per_s,
         "check_interval": StoreConfig().check_interval_s,

@@ -29,6 +29,8 @@ WORK = "SELECT pg_notify('work', '0.025')"
 BLOCK = f"BEGIN; {WORK}; {WORK}; COMMIT"
 CAPACITY, CROWD, TIMEOUT_S = 20, 70, 2
 """Blocks a second, and clients that would wait for longer than the timeout."""
+LONG_BLOCK = ["BEGIN", *["SELECT pg_notify('work', '0.01')"] * 10, "COMMIT"]
+"""With 25 clients a statement takes 0.25 seconds, and the block ten times as long."""
 
 
 class Scene:
@@ -43,18 +45,26 @@ class Scene:
         opened = await host.parts.sessions.open(user=user, database="defaultdb", settings={"application_name": application})
         return LockSession(host.node, opened)
 
+    async def set(self, setting: str) -> None:
+        await (await self.session()).all(f"SET CLUSTER SETTING {setting}")
+
     @asynccontextmanager
     async def crowd(
-        self, text: str, count: int = CROWD, timeout_s: float = math.inf, rest_s: float = 0.001, **login
+        self, text: str | list[str], count: int = CROWD, timeout_s: float = math.inf, rest_s: float = 0.001, **login
     ) -> AsyncIterator[Counter[str]]:
-        """Let clients repeat a transaction, and count their outcomes.  rest_s: after a commit."""
+        """Let clients repeat a transaction, and count their outcomes.  text: a list has the timeout for each statement.
+
+        rest_s: after a commit.
+        """
         outcomes = Counter[str]()
 
         async def repeat(session: LockSession, after_s: float) -> None:
             try:
                 await trio.sleep(after_s)
                 while True:
-                    outcome = await attempt(session, text, timeout_s)
+                    for part in [text] if isinstance(text, str) else text:
+                        if (outcome := await attempt(session, part, timeout_s)) != "ok":
+                            break
                     outcomes[outcome] += 1
                     await trio.sleep(rest_s if outcome == "ok" else 0.001)
             finally:
@@ -125,6 +135,7 @@ def test_patient_clients_get_no_error_and_others_pass_their_queue() -> None:
         begun, locker, root, ann = [await scene.session(user) for user in ("root", "root", "root", "ann")]
         tools = [await scene.session(application="psql") for _ in range(3)]
         pooled, _ = await connect(scene.hosts, scene.one)
+        await scene.set("admission_slots = 4")
         await begun.all("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
         await locker.run("SELECT pg_advisory_lock(1)")
         async with scene.crowd(BLOCK) as outcomes:
@@ -146,6 +157,60 @@ def test_patient_clients_get_no_error_and_others_pass_their_queue() -> None:
             assert 2.5 < await seconds_of(root.run("SELECT 2")) < 4, "a superuser's application queues, in the order of arrival"
             await begun.run("COMMIT")
         assert list(outcomes) == ["ok"]
+
+    play(body)
+
+
+@pytest.mark.parametrize("pause_s", [pytest.param(0, id="steadily"), pytest.param(1.5, id="after a pause", marks=pytest.mark.long)])
+def test_long_transactions_whose_statements_end_in_time_get_no_error(pause_s: float) -> None:
+    async def body(scene: Scene) -> None:
+        async with scene.crowd(LONG_BLOCK, 25, timeout_s=0.6) as outcomes:
+            if pause_s:
+                await trio.sleep(2)
+                await (await scene.session(application="psql")).run(f"SELECT pg_notify('work', '{pause_s}')")
+                await trio.sleep(3)
+                assert outcomes["57014"] >= 25
+            await count_anew(4, outcomes)
+            assert (list(outcomes), scene.admission.is_overloaded) == (["ok"], False)
+
+    play(body, has_lag=False)
+
+
+@pytest.mark.long
+def test_the_slots_stay_few_for_a_while_after_clients_gave_up_on_transactions(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(scene: Scene) -> None:
+        async with scene.crowd("; ".join(LONG_BLOCK), 40, TIMEOUT_S) as outcomes:
+            await trio.sleep(4)
+            await count_anew(3, outcomes)
+            assert outcomes["ok"] > 0.85 * 10 * 3
+        async with scene.crowd(LONG_BLOCK, 25):
+            await trio.sleep(1)
+            assert scene.admission.waiting
+            await trio.sleep(8)
+            assert not scene.admission.waiting
+
+    monkeypatch.setattr(admission, "TRANSACTIONS_LIMITED_S", 8)
+    play(body, has_lag=False)
+
+
+def test_settings_fix_the_slots_and_turn_admission_off() -> None:
+    async def body(scene: Scene) -> None:
+        await scene.set("admission_slots = 3")
+        async with scene.crowd(WORK, 90, 1) as outcomes:
+            await trio.sleep(4)
+            assert (scene.admission.limit, scene.admission.is_refusing) == (3, True)
+            await (await scene.session(host=scene.two)).all("SET CLUSTER SETTING admission = off")
+            await scene.one.parts.cluster_settings.refresh()
+            assert not scene.admission.waiting
+            queued = scene.admission.queued
+            await trio.sleep(0.1)
+            await count_anew(1.5, outcomes)
+            assert (outcomes["53000"], scene.admission.queued) == (0, queued)
+            assert outcomes["57014"]
+        await scene.set("admission = on")
+        assert scene.admission.limit == 3
+        await scene.set("admission_slots = 0")
+        assert scene.admission.limit == admission.SLOTS
 
     play(body)
 
@@ -296,21 +361,24 @@ def test_idle_and_waiting_transactions_block_nobody_even_if_their_clients_give_u
                 assert await seconds_of(other.run("SELECT 2")) < 0.1
         assert list(outcomes) == ["57014"]
 
-    monkeypatch.setattr(admission, "RISE", 1)
+    for name in ("RISE", "RISE_MAX", "RISE_FAR_BELOW"):
+        monkeypatch.setattr(admission, name, 1)
     play(body)
 
 
 def test_a_lagging_leaseholder_slows_only_the_gateways_that_wait_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(scene: Scene) -> None:
-        async def limit_with(text: str) -> float:
+        async def limit_with(text: str, seconds: float = 2.5) -> float:
             async with scene.crowd(text, 12, host=scene.two):
-                await trio.sleep(2.5)
+                await trio.sleep(seconds)
                 return scene.two.parts.sessions.admission.limit
 
         scene.hosts.network.slow("a", "b", (60, 60))
         assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE") > admission.SLOTS
         monkeypatch.setattr("dsdb.node.foreground.sleep_until", lambda due: trio.sleep_until(due + 0.05))
-        assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE") < admission.SLOTS_LAGGING + 1
+        assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE") > admission.SLOTS, "this lag endangers no lease"
+        monkeypatch.setattr("dsdb.node.foreground.sleep_until", lambda due: trio.sleep_until(due + 0.8))
+        assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE", 5) < admission.SLOTS_LAGGING + 1
         assert await limit_with("SELECT pg_sleep(0.1)") >= admission.SLOTS
 
     play(body)
@@ -321,6 +389,7 @@ def test_the_wait_counts_towards_the_statement_timeout(clients: int) -> None:
     async def body(scene: Scene) -> None:
         client, _ = await connect(scene.hosts, scene.one)
         await values(client, "SET statement_timeout = '2s'")
+        await scene.set("admission_slots = 4")
         async with scene.crowd(f"BEGIN; {f'{WORK}; ' * 8} COMMIT", clients):
             await trio.sleep(2)
             with trio.fail_after(2.1):

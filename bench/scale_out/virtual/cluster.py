@@ -72,7 +72,10 @@ class Host:
         self.machine.call_soon(partial(self._offers.send_nowait, socket))
 
     async def accept(self) -> TcpStream:
-        return TcpStream(await self._backlog.receive())
+        try:
+            return TcpStream(self._backlog.receive_nowait())  # a real listener does not yield either
+        except trio.WouldBlock:
+            return TcpStream(await self._backlog.receive())
 
     async def aclose(self) -> None:
         pass

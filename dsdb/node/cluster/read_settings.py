@@ -205,6 +205,7 @@ class ClusterSettings:
         for name in SHORTCUTS:
             setattr(self._store.shortcuts, name, bool(values.get(f"enable_{name}", True)))
         self._sessions().default_settings = _session_defaults(values)
+        self._sessions().admission.configure(is_enabled=bool(values.get("admission", 1)), slots=int(values.get("admission_slots", 0)))
         self._version_holds.age_s = values.get("version_age", CLUSTER_SETTINGS["version_age"].default)
         self._version_holds.limit_s = values.get("version_hold", CLUSTER_SETTINGS["version_hold"].default)
         self._audit.use_size(int(values.get("audit_bytes", 0)))

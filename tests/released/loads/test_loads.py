@@ -1,0 +1,22 @@
+"""A load that version 0.5 finishes within its timeouts gets no error from this code, and the search notices that it does from 0.6."""
+
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.released.loads.__main__ import Version
+from tests.released.loads.load import Load
+from tests.released.sources import ROOT
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux" or not shutil.which("cc"), reason="needs Linux and cc")]
+
+LOAD = Load(slowdown=4, statements=40, write_part=0.1, seconds=4, timeouts_s={"statement_timeout": 1.0})
+
+
+@pytest.mark.parametrize(("code", "has_errors"), [pytest.param(str(ROOT), False, id="this code"), ("75e770a5", True)])
+def test_a_crowd_with_long_transactions_reaches_no_statement_timeout(code: str, has_errors: bool, tmp_path: Path) -> None:
+    outcome = Version(code, tmp_path / "tree").run(LOAD)
+    assert sum(outcome.commits) > 20
+    assert bool(outcome.errors) == has_errors, outcome
