@@ -1,6 +1,8 @@
 SHOW ALL CLUSTER SETTINGS;
 ---
 name | value | default_value | description
+admission | on | on | In an overload, transactions may wait before their first statement, and may be refused.
+admission_slots | 0 | 0 | Transactions that each node runs at a time, while further ones wait; 0: the node adapts the number.
 audit_bytes | 0B | 0B | Size of the audit log that each node keeps, at most; 0: no audit.
 check_bytes_per_s | 8MiB | 8MiB | Most bytes a second that a store reads to compare its replicas with others.
 check_interval | 86400s | 86400s | How often the replicas of each changed range are compared.
@@ -100,7 +102,7 @@ hint: did you mean "dead_after"?
 SHOW CLUSTER SETTING nothing_like_it;
 ---
 42704 there is no cluster setting "nothing_like_it"
-hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, enable_borrowed_timestamps, enable_follower_commits, enable_index_copies, enable_latched_reads, enable_lookup_prefetch, enable_read_leases, enable_speculative_reads, fold_percent, idle_in_transaction_session_timeout, isolation_mode, merge_after, password_chars_min, postgres_version, rebalance_moves_max, row_pages, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
+hint: There are admission, admission_slots, audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, enable_borrowed_timestamps, enable_follower_commits, enable_index_copies, enable_latched_reads, enable_lookup_prefetch, enable_read_leases, enable_speculative_reads, fold_percent, idle_in_transaction_session_timeout, isolation_mode, merge_after, password_chars_min, postgres_version, rebalance_moves_max, row_pages, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
 
 SHOW CLUSTER SETTING version;
 ---
