@@ -91,8 +91,6 @@ PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
 EARLY_AGE_PART, RUNNING_KEPT = 0.5, 3 * GIVEN_UP_MIN
 """A client gives up *early* if its statement has less than this part of the transaction's age.  Clients limit whole transactions if
 GIVEN_UP_MIN of the last so many have done that."""
-SAME_WAIT = 1.25
-"""Waits within this factor count as equal."""
 TRANSACTIONS_LIMITED_S = 30.0
 """That evidence expires after this time.  The queue cannot renew it, because clients of both kinds give up there."""
 
@@ -181,24 +179,24 @@ class Overload:
         self.limits_transactions_until = -math.inf
         """Until then clients are taken to limit the time of whole transactions, and not only that of each statement."""
         self._running = deque[tuple[float, float]](maxlen=RUNNING_KEPT)
-        """The last clients that have given up on admitted transactions: when, and the statement's age; infinite unless that was early."""
+        """The last clients that have given up on admitted transactions: when, and the transaction's age; infinite unless that was early."""
         self._early_s = 0.0
         """The mean of these ages at the last evidence."""
         self._short_waits = 0
-        """Consecutive clients that have given up in the queue after no longer a time than that."""
+        """Consecutive clients that have given up in the queue after much less time than that."""
 
     def note_running(self, now: float, *, transaction_s: float, statement_s: float) -> None:
         """Count a client that gives up on an admitted transaction, with the ages of that and of its statement."""
-        self._running.append((now, statement_s if statement_s < EARLY_AGE_PART * transaction_s else math.inf))
+        self._running.append((now, transaction_s if statement_s < EARLY_AGE_PART * transaction_s else math.inf))
         early = [age_s for at, age_s in self._running if age_s < math.inf and now - at < OVERLOAD_S_MIN]
         if self.patience_s and len(early) >= GIVEN_UP_MIN:
             self.limits_transactions_until, self._early_s = now + TRANSACTIONS_LIMITED_S, sum(early) / len(early)
 
     def note_queued(self, waited_s: float) -> None:
         """Count a client that gives up in the queue."""
-        self._short_waits = self._short_waits + 1 if waited_s < SAME_WAIT * self._early_s else 0
+        self._short_waits = self._short_waits + 1 if waited_s < EARLY_AGE_PART * self._early_s else 0
         if self._short_waits >= GIVEN_UP_MIN:
-            # So it was the statements that took too long.  A pause of the node had made their transactions old.
+            # Clients that limit transactions would wait as long here.  So a pause of the node had failed their statements.
             self.limits_transactions_until, self._early_s = -math.inf, 0.0
 
     def note(self, now: float, tenant: Tenant, waited_s: float, *, weight: int, clients: int, queued: int) -> None:

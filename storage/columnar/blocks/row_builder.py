@@ -34,6 +34,8 @@ _AS_BYTES = {"f": "4s", "d": "8s", "iiq": "16s"}
 FEW_ROWS = 256
 """Up to this number of rows, and ROWS_FOR_PAGE more for each further page, the loop is faster."""
 ROWS_FOR_PAGE = 12
+COMPILED_COLUMNS_MAX, WIDE_FEW_ROWS = 128, 16
+"""Compiling the loop holds the event loop for 0.3 ms a column.  So a wider layout compiles it only for reads of so few rows."""
 
 _Stripes: TypeAlias = dict[int, tuple[object, ...]]
 _Build: TypeAlias = Callable[[Sequence[int], Mapping[int, Page], _Stripes, int, Sequence[int]], list[bytes]]
@@ -108,6 +110,7 @@ class RowBuilder(msgspec.Struct, gc=False):
     """Slot, shift and mask of the first column of the layout, then of the second, and so on."""
     least_shift: int
     """Rows that are equal after this shift have the same pages."""
+    is_wide: bool = False
     stripes: _Stripes = {}
     """The fields of the stripes that the loop has read, by `row >> least_shift`."""
 
@@ -117,7 +120,9 @@ class RowBuilder(msgspec.Struct, gc=False):
         shifts = [run.shifts.get(slot, ONE_PAGE) for slot in run.layout_slots[place]]
         masks = [(1 << min(shift, run.rows.bit_length())) - 1 for shift in shifts]
         columns = tuple([number for column in zip(run.layout_slots[place], shifts, masks) for number in column])
-        return cls(codec_for(run.layouts[place]).shape, _compile(run.layouts[place]), columns, min(shifts, default=ONE_PAGE))
+        layout, is_wide = run.layouts[place], len(shifts) > COMPILED_COLUMNS_MAX
+        build: _Build = (lambda *arguments: _compile(layout)(*arguments)) if is_wide else _compile(layout)
+        return cls(codec_for(layout).shape, build, columns, min(shifts, default=ONE_PAGE), is_wide)
 
     def slots(self, rows: Sequence[int]) -> set[int]:
         """Return the slots of the pages that have some rows."""
@@ -126,7 +131,7 @@ class RowBuilder(msgspec.Struct, gc=False):
 
     def values(self, rows: Sequence[int], pages: Mapping[int, Page]) -> list[bytes]:
         """Return the stored values of at least one row.  They should ascend or descend.  Raises KeyError if a page is missing."""
-        if len(rows) <= FEW_ROWS + ROWS_FOR_PAGE * (abs(rows[-1] - rows[0]) >> self.least_shift):
+        if len(rows) <= (WIDE_FEW_ROWS if self.is_wide else FEW_ROWS) + ROWS_FOR_PAGE * (abs(rows[-1] - rows[0]) >> self.least_shift):
             return self.build(rows, pages, self.stripes, self.least_shift, self.columns)
         shape, places = self.shape, np.arange(rows.start, rows.stop, rows.step) if isinstance(rows, range) else np.array(rows, np.int64)
         heads = np.zeros((len(rows), shape.head_bytes), np.uint8)
