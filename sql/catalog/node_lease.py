@@ -182,6 +182,8 @@ class NodeLease:
         self.doubted_version: int | None = None
         """The version that the node had then, unless a renewal has confirmed it.  Statements may still run with it after an answer."""
         self._renewing = trio.Lock()
+        self._call_ended: trio.Event | None = None
+        """Of the one call of `renew` that takes that lock.  The others wait here, as a lock lets only one go in a loop iteration."""
         self._renewals = 0
         """Number of renewals begun."""
         self._has_renewed = False
@@ -304,9 +306,20 @@ class NodeLease:
         while True:
             # A new lease row would fail the commit of a change that has a promise.
             await self.wait_for_promised()
-            async with self._renewing:
-                if not self._promises or trio.current_time() >= min(self._promised_at + PROMISE_S, latest):
-                    return await self._renew_once(asked, failures, spent_s)
+            if self._call_ended is not None:
+                await self._call_ended.wait()
+                if self._has_renewed_since(asked, failures):
+                    return
+                continue
+            ended = self._call_ended = trio.Event()
+            try:
+                async with self._renewing:
+                    if not self._promises or trio.current_time() >= min(self._promised_at + PROMISE_S, latest):
+                        await self._renew_once(asked, failures, spent_s)
+                        return
+            finally:
+                self._call_ended = None
+                ended.set()
 
     async def wait_for_promised(self) -> None:
         """Wait until the change has ended to which this node has made a promise, but at most PROMISE_S."""
@@ -321,14 +334,20 @@ class NodeLease:
         async with self._renewing:
             await self._renew_once(asked, failures, 0.0)
 
-    async def _renew_once(self, asked: int, failures: int, spent_s: float) -> None:
-        """Renew the lease, unless a renewal has ended since the caller noted the counts of renewals and failures."""
+    def _has_renewed_since(self, asked: int, failures: int) -> bool:
+        """Tell whether a renewal has succeeded since the caller noted these counts.  Raises CannotConnectNowError if one has failed."""
         if self._has_left:
             raise CannotConnectNowError("the node is stopping")
         if self._renewals > asked and self._has_renewed:
-            return
+            return True
         if self._failures > failures:
             raise CannotConnectNowError(self._unreachable)
+        return False
+
+    async def _renew_once(self, asked: int, failures: int, spent_s: float) -> None:
+        """Renew the lease, unless a renewal has ended since the caller noted the counts of renewals and failures."""
+        if self._has_renewed_since(asked, failures):
+            return
         self._renewals += 1
         self._has_renewed = False
         try:
