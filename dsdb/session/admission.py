@@ -452,12 +452,14 @@ class Admission(TransactionSlots):
         self._unblocked = self._unblocked * kept + len(self._blocked - blocked)
         self._blocked, self.swept_at = blocked, now
         self._contenders = set(usages) if self._unblocked * CONVOY_S > len(blocked) else usages.keys() - blocked
-        self.slots = {
-            session
-            for session, (usage, age_s, _) in usages.items()
-            if age_s < max(COUNTED_S, patience_s) and (usage is Usage.SHORT or (patience_s and session in self._contenders))
+        counted = {
+            session: running
+            for session, running in usages.items()
+            if running.transaction_s < max(COUNTED_S, patience_s)
+            and (running.usage is Usage.SHORT or (patience_s and session in self._contenders))
         }
-        self._adapt(lag_s, [usages[session] for session in self.slots])
+        self.slots = set(counted)
+        self._adapt(lag_s, list(counted.values()))
         self.admit_next()
         if self.is_refusing:
             self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), REFUSAL_S_MAX))

@@ -2,12 +2,13 @@
 
 import itertools
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -21,6 +22,8 @@ from dsdb.storage.encoding import row_arrow
 CONVERTED_VALUES = 2_048
 CONVERTED_ROWS_MIN = 64
 """Each column of a part costs as much as some ten values."""
+STEP_VALUES = 1 << 15
+"""Values that become Arrow arrays in one step: some milliseconds."""
 
 
 class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
@@ -79,6 +82,15 @@ def batch_of_rows(rows: Sequence[Row], columns: Sequence[ResultColumn]) -> pa.Re
     by_column: Sequence[Sequence[Datum]] = list(zip(*rows)) if rows else [()] * len(columns)
     arrays = [row_arrow.datums_to_arrow(layout_column(0, column.type), values) for column, values in zip(columns, by_column)]
     return row_arrow.batch_of(arrays, [column.name for column in columns], len(rows))
+
+
+async def batches_of_rows(rows: Sequence[Row], columns: Sequence[ResultColumn]) -> AsyncIterator[pa.RecordBatch]:
+    """Do the same in steps, which are short also if the rows are wide.  No rows give no batch."""
+    count = max(STEP_VALUES // max(len(columns), 1), 1)
+    for begin in range(0, len(rows), count):
+        if begin:
+            await turn()
+        yield batch_of_rows(rows[begin : begin + count], columns)
 
 
 def rows_of_batch(batch: pa.RecordBatch, columns: Sequence[ResultColumn]) -> list[Row]:

@@ -19,6 +19,8 @@ ROWS, FORM_ROWS, TIMES = 1_000, 40_000, 4
 """The smaller sizes, and the factor to the larger ones."""
 OF_FORMS = ("keys", "literals", "array", "case", "columns", "values", "bytes", "regexp")
 OF_TABLE = ("new-joins", "views", "arrow", "binary", "cursor", "json", "lock-rows", "copy-out", "analyze", "backup", "index")
+OF_SHAPES = {"correlated": 1_500, "wide": 4_000}
+"""Cases with their rows.  A step of theirs passes all deleted rows of one scan, or all columns of one batch."""
 
 
 @pytest.fixture(scope="module")
@@ -56,9 +58,16 @@ def test_no_other_case_has_a_long_step(watched) -> None:
     """Their batches still fill at these sizes, so growth proves nothing."""
     database, watch = watched
     database.run(*fill(TIMES * ROWS))
-    rows = {name: TIMES * (FORM_ROWS if name in FORMS else ROWS) for name in CASES if name not in (*OF_FORMS, *OF_TABLE)}
+    rows = {name: TIMES * (FORM_ROWS if name in FORMS else ROWS) for name in CASES if name not in (*OF_FORMS, *OF_TABLE, *OF_SHAPES)}
     found = {name: longest(name, database._replace(rows=count), watch) for name, count in rows.items()}
     assert not {name: stall for name, stall in found.items() if stall.size > LINES_MAX + LINES_FREE}
+
+
+@pytest.mark.parametrize("name", OF_SHAPES)
+def test_many_scans_and_many_columns_take_steps(watched, name: str) -> None:
+    database, watch = watched
+    stall = longest(name, database._replace(rows=OF_SHAPES[name]), watch)
+    assert stall.size <= 4 * LINES_MAX, stall
 
 
 def test_the_search_names_a_planted_stall(watched, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,7 +18,7 @@ from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows, size_of_r
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import GivenTable
-from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batches_of_rows, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
@@ -146,8 +146,10 @@ class _Gathered(Collected, eq=False, kw_only=True):
     async def spill(self) -> SpoolPart:
         self.stack = self.stack or ExitStack()
         self.part = self.part or self.stack.enter_context(self.execution.services.duckdb.spool().part(arrow_schema(self.columns)))
-        batch, self.rows, self.size = batch_of_rows(self.rows, self.columns), [], 0
-        await self.part.add(batch)
+        batches = [batch async for batch in batches_of_rows(self.rows, self.columns)]
+        self.rows, self.size = [], 0  # first, so that the spool may have their memory
+        for batch in batches:
+            await self.part.add(batch)
         return self.part
 
 

@@ -16,7 +16,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.sql.notice import Notice as Notice
-from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
+from dsdb.sql.rows.result_columns import ResultColumn, batches_of_rows
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -77,9 +77,4 @@ class Result(msgspec.Struct, eq=False):
 
 def as_batches(result: Result) -> AsyncIterator[pa.RecordBatch]:
     """Return the rows of a result as batches, also if they are few."""
-    return _as_batches(result.rows or [], result.columns) if result.batches is None else result.batches
-
-
-async def _as_batches(rows: list[Row], columns: tuple[ResultColumn, ...]) -> AsyncIterator[pa.RecordBatch]:
-    if rows:
-        yield batch_of_rows(rows, columns)
+    return batches_of_rows(result.rows or [], result.columns) if result.batches is None else result.batches

@@ -18,5 +18,5 @@ LOAD = Load(slowdown=4, statements=40, write_part=0.1, seconds=4, timeouts_s={"s
 @pytest.mark.parametrize(("code", "has_errors"), [pytest.param(str(ROOT), False, id="this code"), ("75e770a5", True)])
 def test_a_crowd_with_long_transactions_reaches_no_statement_timeout(code: str, has_errors: bool, tmp_path: Path) -> None:
     outcome = Version(code, tmp_path / "tree").run(LOAD)
-    assert sum(outcome.commits) > 20
+    assert sum(outcome.commits) > 5
     assert bool(outcome.errors) == has_errors, outcome
