@@ -53,16 +53,16 @@ class Version:
 
 def generated_load(chance: random.Random) -> Load:
     """Return a load without timeouts."""
-    slow_s, statements = chance.choice((0.0, 0.0, 0.0, 0.3, 1.0)), chance.choice((1, 3, 10, 20, 50))
-    connections = chance.choice((20, 50, 100, 100, 200, 400))
+    slow_s, statements = chance.choice((0.0, 0.0, 0.0, 0.3, 1.0)), chance.choice((1, 3, 10, 20, 20, 50))
+    connections = chance.choice((50, 100) if slow_s else (50, 100, 100, 200, 400))
     return Load(
         seed=chance.getrandbits(16),
         nodes=chance.choice((1, 1, 3)),
-        slowdown=4.0 if slow_s else chance.choice((1.0, 2.0)),
-        connections=min(connections, 100) if slow_s else connections,
+        slowdown=4.0 if slow_s else 2.0,
+        connections=connections,
         statements=statements,
         write_part=chance.choice((0.1, 0.5, 1.0, 1.0)),
-        shared_rows=chance.choice((0, 0, 50 * connections * statements, 5 * connections * statements)),
+        shared_rows=chance.choice((0, 0, 0, 50 * connections * statements, 5 * connections * statements)),
         think_s=chance.choice((0.0, 0.0, 0.002, 0.02)),
         rest_s=chance.choice((0.0, 0.0, 0.1, 1.0)),
         seconds=SLOW_FROM_S + slow_s + RECOVERY_S + 4 if slow_s else 5.0,
@@ -74,7 +74,7 @@ def generated_load(chance: random.Random) -> Load:
 def with_timeouts(load: Load, seen: Outcome, chance: random.Random) -> Load:
     """Add timeouts that the clients have not reached."""
     slowest_s = dict.fromkeys(OF_STATEMENTS, seen.statement_s + 2 * load.think_s) | dict.fromkeys(OF_TRANSACTIONS, seen.transaction_s)
-    names = chance.sample(list(slowest_s), chance.choice((1, 2, 3)))
+    names = chance.sample(list(slowest_s), chance.choice((2, 3, 4)))
     return replace(load, timeouts_s={name: round(max(chance.uniform(*MARGINS) * slowest_s[name], TIMEOUT_S_MIN), 3) for name in names})
 
 
