@@ -128,12 +128,15 @@ def seekable(file: Location) -> Any:
         return pa.BufferReader(mmap.mmap(copy.fileno(), 0, access=mmap.ACCESS_READ) if copy.tell() else b"")
 
 
-def refuse_empty(file: Location, file_format: str) -> None:
-    """Raise DataError if a file of a binary format has no bytes."""
-    with contextlib.suppress(OSError):
-        if not content_of(file).read(1):
-            hint = "Its writer may have failed.  Write it again, or remove it."
-            raise DataError(f"{file.name} cannot be read as {file_format}: it is empty", sqlstate="22000", hint=hint)
+def check_content(file: Location, wanted: str) -> None:
+    """Raise DataError if a file is empty, or its first bytes are not those of a binary format."""
+    if (found := format_in(file)) == wanted:
+        return
+    if found is None and not content_of(file).read(1):
+        hint = "Its writer may have failed.  Write it again, or remove it."
+        raise DataError(f"{file.name} cannot be read as {wanted}: it is empty", sqlstate="22000", hint=hint)
+    what = f"it holds {'text, or data of an unknown format' if found is None else f'{found} data'}"
+    raise DataError(f"{file.name} cannot be read as {wanted}: {what}", sqlstate="22000", hint="Check the file, and its FORMAT (--format).")
 
 
 def _archive(file: Location) -> zipfile.ZipFile:

@@ -10,7 +10,7 @@ from dsdb.errors import ProgrammingError
 from dsdb.large_imports import deferrable_imports
 
 with deferrable_imports():
-    from dsdb.files.containers import format_in
+    from dsdb.files.containers import check_content, format_in
     from dsdb.files.encodings import encoding_of
     from dsdb.files.locations import Location, compressed, public_name
 
@@ -125,6 +125,8 @@ def reading_options(file: Location, given: dict[str, str]) -> FileOptions:
     elif found is None and not wanted and "sheet" not in given and format_of(file.name) == "xlsx":
         # Some programs give csv files this name, so that Excel opens them.
         given = {**given, "format": "csv"}
+    elif not wanted and file.name.lower().endswith(".zip"):
+        check_content(file, "zip")
     return options_of(_PACKED.sub("", file.name), given)
 
 

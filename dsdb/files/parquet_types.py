@@ -37,10 +37,11 @@ class ParquetColumn:
     """A column of a Parquet file.  leaves: their positions in the file.  written: its type before pyarrow wrote it, if known."""
 
     def __init__(self, parquet: Any, field: pa.Field, leaves: Sequence[int], written: pa.DataType | None) -> None:
+        self.leaves = leaves
         self._field = field
         self._is_by_pyarrow = (parquet.metadata.created_by or "").startswith("parquet-cpp")
         self._are_96_bits = [parquet.schema.column(leaf).physical_type == "INT96" for leaf in leaves]
-        written_leaves = [None] * len(leaves) if written is None else leaf_types(written)
+        written_leaves = [None] * len(leaves) if written is None else _leaf_types(written)
         self._restorers = [_restorer(parquet, leaf, kind) for leaf, kind in zip(leaves, written_leaves, strict=True)]
         self.has_96_bits = any(self._are_96_bits)
         self.is_plain = not self.has_96_bits and not any(self._restorers)
@@ -82,10 +83,15 @@ def columns_of(parquet: Any) -> list[ParquetColumn]:
     written = _written_types(parquet) if any(leaf.physical_type == "INT96" for leaf in parquet.schema) else {}
     columns, first = [], 0
     for field in parquet.schema_arrow:
-        end = first + len(leaf_types(field.type))
+        end = first + len(_leaf_types(field.type))
         columns.append(ParquetColumn(parquet, field, range(first, end), written.get(field.name)))
         first = end
     return columns
+
+
+def is_by_duckdb(parquet: Any) -> bool:
+    """Tell whether DuckDB has written an open file."""
+    return bool((parquet.metadata.created_by or "").startswith("DuckDB"))
 
 
 def _written_types(parquet: Any) -> dict[str, pa.DataType]:
@@ -118,7 +124,7 @@ def _restorer(parquet: Any, leaf: int, written: pa.DataType | None) -> Restorer 
     if getattr(written, "tz", None) is not None and parquet.schema.column(leaf).physical_type == "INT96":
         return lambda stamps: stamps.view(pa.timestamp("us", "UTC"))
     # Other writers mark plain times as UTC too, and have no infinity.
-    if logical.type in ("TIME", "TIMESTAMP") and (parquet.metadata.created_by or "").startswith("DuckDB"):
+    if logical.type in ("TIME", "TIMESTAMP") and is_by_duckdb(parquet):
         details = json.loads(logical.to_json())
         if logical.type == "TIME" and details["isAdjustedToUTC"]:
             return _zoned_times
@@ -146,10 +152,10 @@ def _zoned_times(times: pa.Array) -> pa.Array:
     return ZONED_TIMES.wrap_array(pa.array([None if number is None else zoned_time(number, 0) for number in numbers], pa.string()))
 
 
-def leaf_types(kind: pa.DataType) -> list[pa.DataType]:
+def _leaf_types(kind: pa.DataType) -> list[pa.DataType]:
     """Return the types of a column's leaves, in the order in which Parquet stores them."""
     parts = part_types(getattr(kind, "storage_type", kind))
-    return [leaf for part in parts for leaf in leaf_types(part)] if parts else [kind]
+    return [leaf for part in parts for leaf in _leaf_types(part)] if parts else [kind]
 
 
 def _leaves(values: pa.Array) -> list[pa.Array]:

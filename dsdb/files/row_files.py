@@ -21,7 +21,7 @@ import pyarrow as pa
 
 from dsdb.errors import DatabaseError, DataError
 from dsdb.files.column_matching import MissingColumns, matched, united
-from dsdb.files.containers import refuse_empty
+from dsdb.files.containers import check_content
 from dsdb.files.locations import Location, known_fault
 from dsdb.files.options import FORMATS, TEXT_FORMATS, FileOptions, format_of, options_of
 from dsdb.files.predicate_pushdown import filter_of
@@ -128,7 +128,7 @@ class _TypedTable:
         except (pa.ArrowException, OSError, ValueError) as error:
             if isinstance(error, OSError) and (fault := known_fault(file.name, error)) is not None:
                 raise fault from None
-            refuse_empty(file, self._format)
+            check_content(file, self._format)
             raise DataError(f"{file.name} cannot be read as {self._format}: {error}", sqlstate="22000") from None
 
     def merged_schema(self, rows_max: int | None, warnings: list[str], missing: MissingColumns) -> pa.Schema:

@@ -24,7 +24,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from dsdb.errors import DatabaseError, DataError, ProgrammingError
-from dsdb.files.containers import format_in, refuse_empty, seekable
+from dsdb.files.containers import check_content, seekable
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
 from dsdb.protocol.messages import Column
@@ -91,6 +91,7 @@ class SheetText:
         return b"".join(lines)
 
     def _csv_lines(self) -> Iterator[str]:
+        check_content(self._file, "xlsx")
         sheet = self._sheet()
         title = sheet.title
         self.warnings += [f'sheet "{title}": {warning}' for warning in _hidden_cell_warnings(sheet)]
@@ -133,10 +134,6 @@ class SheetText:
     def _workbook(self, *, has_results: bool) -> Any:
         import openpyxl
 
-        if format_in(self._file) != "xlsx":
-            refuse_empty(self._file, "xlsx")
-            hint = "If it is csv or another format, give that as FORMAT (--format)."
-            raise DataError(f"{self._file.name} cannot be read as xlsx: it is no workbook", sqlstate="22000", hint=hint)
         return openpyxl.load_workbook(seekable(self._file), read_only=True, data_only=has_results, keep_links=False)
 
     def _sheet(self) -> Any:

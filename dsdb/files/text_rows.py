@@ -106,6 +106,8 @@ class TextSource:
         self._names = names
         self._keys = keys
         self._has_others = has_others or options.ignores_extra
+        self._needs_a_column = not has_others
+        """Whether each file must have one of the columns.  A query may name only columns that some files lack."""
         self._missing = MissingColumns(self.warnings, is_upsert=is_upsert)
         self._empty_rows = self._first_empty_line = 0
         """The rows of the current file that were left out because they have no values, and the line of the first."""
@@ -230,7 +232,8 @@ class TextSource:
         names = (*names, *(name for name, _ in opened.file.folders if name not in names))
         wanted = [name for name, _ in self.columns]
         known = matched(wanted, names)
-        if not self._has_others and not set(known.values()).issuperset(opened.names):
+        others = set(opened.names) - set(known.values())
+        if (others and not self._has_others) or (self._needs_a_column and len(others) == len(opened.names)):
             what = f"the header is {', '.join(names)}, and not {', '.join(wanted)}"
             raise DataError(f"{opened.file.name}, line {opened.header_line}: {what}", sqlstate="22P04")
         for name in wanted:
@@ -294,7 +297,8 @@ class GuessedSource(TextSource):
         for name, found in self.types.items():
             found.values = None
             if name in names:
-                _add(found, piece.columns[names[name]], self._options, is_string=_is_string(piece, names[name]))
+                array = found.without_quoted_nulls(piece.columns[names[name]], self._options)
+                _add(found, array, self._options, is_string=_is_string(piece, names[name]))
         if piece.has_unnamed or any(self.types[name].type() != sql_type for name, sql_type in self.columns):
             self._infer_from_all_rows()
 
@@ -376,10 +380,10 @@ def columns_in(
                 number, fault = min(piece.faults.items())
                 record = next(record for record in piece.records() if record.number == number)
                 first_fault = BadRow(file.name, record.line, fault.column, fault.reason, record.text).error(fault.hint or "Correct it.")
-            for own_name, array in piece.columns.items():
+            for own_name, texts in piece.columns.items():
                 name = columns.get(own_name, own_name)
                 found = types.setdefault(name, ColumnType())
-                before = found.type()
+                before, array = found.type(), found.without_quoted_nulls(texts, options)
                 _add(found, array, options, is_string=_is_string(piece, own_name))
                 if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
                     doubt = text_warning(array, piece, own_name, before)
@@ -445,8 +449,6 @@ def _add(found: ColumnType, array: "pa.Array", options: FileOptions, *, is_strin
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    if options.format == "csv":
-        array = found.without_quoted_nulls(array, options.null)
     if options.decimal is None and options.date_order is None:
         return found.add(array, is_string=is_string)
     try:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
+from dsdb.files.options import FileOptions
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, JSONB, TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 
 if TYPE_CHECKING:
@@ -78,18 +79,18 @@ class ColumnType:
         """Note that the next values are of another file, which may spell NULL in another way."""
         self._has_nulls = self._has_quoted_nulls = False
 
-    def without_quoted_nulls(self, array: "pa.Array", null: str) -> "pa.Array":
-        """Return a csv file's values with NULL for its quoted text, unless that may be a value.  The result is to be added.
+    def without_quoted_nulls(self, array: "pa.Array", options: FileOptions) -> "pa.Array":
+        """Return the values to add: in csv, a quoted field with the text of NULL counts as NULL, unless it may be a value.
 
         Some writers quote every field.  But a file that also has unquoted NULLs in the column tells them apart, so the column is text.
         """
-        if self._is_text or not _is_word(null):
+        if self._is_text or options.format != "csv" or not _is_word(options.null):
             return array
-        values = with_nulls_for(array, null)
+        values = with_nulls_for(array, options.null)
         self._has_nulls = self._has_nulls or array.null_count > 0
         self._has_quoted_nulls = self._has_quoted_nulls or values is not array
         self._is_text = self._has_nulls and self._has_quoted_nulls
-        return values
+        return array if self._is_text else values
 
     def add(self, array: "pa.Array", *, is_string: bool = False) -> None:
         """Add values.  is_string: the file marks them as text, so they are not numbers, booleans or JSON."""

@@ -166,10 +166,10 @@ def converted(values: pa.Array, wanted: pa.DataType) -> pa.Array:
     if pa.types.is_struct(wanted):
         own = dict(zip(values.type.names, parts_of(values)))
         fields = [converted(own.get(field.name, pa.nulls(len(values))), field.type) for field in wanted]
-        return pa.StructArray.from_arrays(fields, names=wanted.names, mask=values.is_null()).cast(wanted)
+        return pa.StructArray.from_arrays(fields, names=wanted.names, mask=values.is_null())
     if pa.types.is_nested(wanted):
         kinds = [wanted.key_type, wanted.item_type] if pa.types.is_map(wanted) else [wanted.value_type]
-        return with_parts(values, [converted(part, kind) for part, kind in zip(parts_of(values), kinds)]).cast(wanted)
+        return with_parts(values, [converted(part, kind) for part, kind in zip(parts_of(values), kinds)])
     return _converted_leaves(values, wanted)
 
 
@@ -180,17 +180,26 @@ def _converted_leaves(values: pa.Array, wanted: pa.DataType) -> pa.Array:
         values = values.cast(pa.float32())
     if pa.types.is_timestamp(wanted):
         return as_timestamps(values, wanted)
+    if pa.types.is_temporal(wanted):
+        _refuse_nanoseconds(values)
     if pa.types.is_floating(wanted) and not pa.types.is_floating(values.type):
         return _as_doubles(values)
     return values.cast(wanted)
 
 
+def _refuse_nanoseconds(times: pa.Array) -> None:
+    if getattr(times.type, "unit", None) == "ns" and (times.view(pa.int64()).fill_null(0).to_numpy() % 1000).any():
+        raise ValueError("it has nanoseconds, and SQL's times have microseconds")
+
+
 def as_timestamps(values: pa.Array, wanted: pa.DataType) -> pa.Array:
-    """Convert dates or timestamps, whose greatest number stands for infinity, to another unit or zone.  Raises ArrowException."""
+    """Convert dates or timestamps, which may be infinite, to another unit or zone.  Raises ValueError, ArrowException."""
     numbers, infinity = (values.view(pa.int32()), INT32_MAX) if values.type == pa.date32() else (values.view(pa.int64()), INT64_MAX)
     is_infinite = pc.is_in(numbers, pa.array([infinity, -infinity], numbers.type))
-    finite = pc.if_else(is_infinite, pa.scalar(None, values.type), values).cast(pa.timestamp(wanted.unit)).view(pa.int64())
-    return pc.if_else(is_infinite, pc.multiply(pc.sign(numbers).cast(pa.int64()), INT64_MAX), finite).view(wanted)
+    finite = pc.if_else(is_infinite, pa.scalar(None, values.type), values)
+    _refuse_nanoseconds(finite)
+    scaled = finite.cast(pa.timestamp(wanted.unit)).view(pa.int64())
+    return pc.if_else(is_infinite, pc.multiply(pc.sign(numbers).cast(pa.int64()), INT64_MAX), scaled).view(wanted)
 
 
 def _as_doubles(numbers: pa.Array) -> pa.Array:

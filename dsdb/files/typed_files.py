@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import pyarrow as pa
 
-from dsdb.errors import NotSupportedError, ProgrammingError
+from dsdb.errors import DataError, NotSupportedError, ProgrammingError
 from dsdb.files.containers import content_of, seekable
-from dsdb.files.locations import Location
-from dsdb.files.parquet_types import columns_of, leaf_types, refuse_variants
+from dsdb.files.locations import Location, known_fault
+from dsdb.files.parquet_types import columns_of, is_by_duckdb, refuse_variants
 from dsdb.files.predicate_pushdown import filter_of
 from dsdb.storage.batch_sizes import fitting_rows
 
@@ -27,6 +27,10 @@ if TYPE_CHECKING:
 _BATCH_ROWS_MAX = 65_536
 _BUFFER_BYTES = 64 << 10
 """Read ahead in each column of a local Parquet file.  Without a buffer, Arrow reads the column of a whole row group."""
+_DUCKDB_HINT = (
+    "DuckDB writes two kinds of columns that only it can read.  Cast an array of fixed size with NULLs to a list, such as FLOAT[], "
+    "and write 32-bit integers that are far apart with PARQUET_VERSION V1."
+)
 
 
 class TypedFile(Protocol):
@@ -72,7 +76,10 @@ class _ArrowFile:
         self._file = file
         self._batches: Iterator[pa.RecordBatch]
         if content_of(file).read(6) == b"ARROW1":
-            whole = pa.ipc.open_file(seekable(file))
+            try:
+                whole = pa.ipc.open_file(seekable(file))
+            except pa.ArrowInvalid as error:
+                raise ValueError(f"it is damaged or incomplete: {error}") from None
             self.schema, self._batches = whole.schema, map(whole.get_batch, range(whole.num_record_batches))
         else:
             stream = pa.ipc.open_stream(content_of(file))
@@ -116,11 +123,10 @@ class _ParquetFile:
         return self._columns[place].field()
 
     def has_values(self, name: str) -> bool:
-        place = self.schema.get_field_index(name)
-        if pa.types.is_nested(self.schema.field(place).type):
-            return any(batch.column(0).null_count < batch.num_rows for batch in self.batches([name], (), 0)[1])
-        leaf = sum(len(leaf_types(kind)) for kind in self.schema.types[:place])
-        return any(getattr(group.column(leaf).statistics, "null_count", None) != group.num_rows for group in self._groups if group.num_rows)
+        leaf = self._columns[self.schema.get_field_index(name)].leaves[0]
+        if any(getattr(group.column(leaf).statistics, "has_min_max", False) for group in self._groups):
+            return True
+        return any(batch.column(0).null_count < batch.num_rows for batch in self.batches([name], (), 0)[1])
 
     def rows_min(self) -> int:
         return int(self._parquet.metadata.num_rows)
@@ -157,7 +163,24 @@ class _ParquetFile:
     def _read(self, parquet: Any, names: Sequence[str], groups: Sequence[int], rows_max: int) -> Iterator[Any]:
         # Arrow fetches an object in few requests, and keeps their bytes until the end of the call.
         for some in [[group] for group in groups] if self._file.is_object else [groups]:
-            yield from parquet.iter_batches(rows_max, row_groups=some, columns=names)
+            try:
+                yield from parquet.iter_batches(rows_max, row_groups=some, columns=names)
+            except (pa.ArrowInvalid, OSError) as error:
+                raise self._damage(names, some, error) or error from None
+
+    def _damage(self, names: Sequence[str], groups: Sequence[int], error: Exception) -> DataError | None:
+        """Return an error that names the column which Arrow cannot decode; None if that is not the problem."""
+        if known_fault(self._file.name, error) is not None:
+            return None
+        for name in names:
+            try:
+                for _ in self._parquet.iter_batches(parquet_batch_rows(self._parquet, [name]), row_groups=groups, columns=[name]):
+                    pass
+            except (pa.ArrowInvalid, OSError):
+                hint = _DUCKDB_HINT if is_by_duckdb(self._parquet) else None
+                message = f'{self._file.name} cannot be read as parquet: column "{name}" has invalid data: {error}'
+                return DataError(message, sqlstate="22000", hint=hint)
+        return None
 
 
 def parquet_batch_rows(parquet: Any, columns: Sequence[str] | None = None) -> int:

@@ -34,6 +34,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidDataError
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
+from dsdb.sql.rows.nested_leaves import parts_of
 from dsdb.sql.rows.nested_values import JSON_TEXTS, json_of
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, declared_digits, fitted_pattern
@@ -198,8 +199,7 @@ def _plain(array: pa.Array, wanted: pa.DataType) -> pa.Array:
     if arrow_type == wanted:
         return array
     if pa.types.is_list(wanted):
-        lists = array if pa.types.is_list(arrow_type) else array.cast(pa.list_(arrow_type.value_type))
-        return with_items(lists, _plain(lists.flatten(), wanted.value_type))
+        return with_items(array, _plain(parts_of(array)[0], wanted.value_type))
     if is_list(arrow_type) and pa.types.is_string(wanted):
         return pa.array([None if items is None else text_of_items(unlisted(tuple(items))) for items in array.to_pylist()], wanted)
     if pa.types.is_decimal(arrow_type) and pa.types.is_string(wanted):

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import pyarrow as pa
 
-from dsdb.storage.encoding.row_arrow import with_items
+from dsdb.storage.encoding.row_arrow import lengths_of_lists, with_items
 
 
 def leaves_of(column: pa.ChunkedArray) -> Iterator[pa.ChunkedArray]:
@@ -23,7 +23,7 @@ def with_leaves(values: pa.Array, convert: Callable[[pa.Array], pa.Array]) -> pa
     if pa.types.is_struct(values.type) and values.type.num_fields:
         fields = [with_leaves(field, convert) for field in values.flatten()]
         return pa.StructArray.from_arrays(fields, names=values.type.names, mask=values.is_null())
-    return with_items(values, with_leaves(values.flatten(), convert)) if _is_list(values.type) else convert(values)
+    return with_items(values, with_leaves(_items(values), convert)) if _is_list(values.type) else convert(values)
 
 
 def part_types(kind: pa.DataType) -> list[pa.DataType]:
@@ -38,8 +38,13 @@ def parts_of(values: pa.Array) -> list[pa.Array]:
     if not part_types(values.type):
         return []
     if pa.types.is_map(values.type):
-        return list(_as_lists(values).flatten().flatten())
-    return list(values.flatten()) if pa.types.is_struct(values.type) else [values.flatten()]
+        return list(_items(_as_lists(values)).flatten())
+    return list(values.flatten()) if pa.types.is_struct(values.type) else [_items(values)]
+
+
+def _items(lists: pa.Array) -> pa.Array:
+    # Arrow cannot flatten lists of an extension type if there are no items.
+    return lists.flatten() if lengths_of_lists(lists).any() else lists.values.slice(0, 0)
 
 
 def with_parts(values: pa.Array, parts: Sequence[pa.Array]) -> pa.Array:
@@ -53,7 +58,7 @@ def with_parts(values: pa.Array, parts: Sequence[pa.Array]) -> pa.Array:
 
 
 def _as_lists(maps: pa.Array) -> pa.Array:
-    return maps.cast(pa.list_(maps.type.field(0)))
+    return pa.Array.from_buffers(pa.list_(maps.type.field(0)), len(maps), maps.buffers()[:2], offset=maps.offset, children=[maps.values])
 
 
 def _is_list(kind: pa.DataType) -> bool:

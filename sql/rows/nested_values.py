@@ -16,7 +16,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.rows.nested_leaves import with_leaves
+from dsdb.sql.rows.nested_leaves import parts_of, with_parts
 from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.datum import DAY_MICROSECONDS
@@ -38,7 +38,7 @@ _PYTHON_TIMES = {
 def json_of(array: pa.Array, type_: SqlType) -> pa.Array:
     """Return a nested array, or one of JSON texts, as JSON or JSONB.  Raises ValueError."""
     try:
-        texts = with_leaves(array, _spelled_times).to_pylist(maps_as_pydicts="strict")
+        texts = _spelled_times(array).to_pylist(maps_as_pydicts="strict")
         if not pa.types.is_string(array.type):
             texts = [None if value is None else json_text(value) for value in texts]
         return pa.array([None if text is None else parse_text(text, type_) for text in texts], pa.string())
@@ -50,6 +50,10 @@ def json_of(array: pa.Array, type_: SqlType) -> pa.Array:
 
 def _spelled_times(values: pa.Array) -> pa.Array:
     """Return dates and times as texts, because Python has no infinity, no years before Christ, and takes 24:00 for 00:00."""
+    if parts := parts_of(values):
+        return with_parts(values, list(map(_spelled_times, parts)))
+    if values.type in (pa.time64("ns"), pa.duration("ns")):
+        return pa.array([_with_nanoseconds(value) if value.is_valid else None for value in values], pa.string())
     if not pa.types.is_temporal(values.type) or values.type not in _PYTHON_TIMES:
         return values
     type_, held = _PYTHON_TIMES[values.type]
@@ -58,6 +62,17 @@ def _spelled_times(values: pa.Array) -> pa.Array:
         return _scalar_text(value.as_py()) if value.value in held else format_text(value.value, type_)
 
     return pa.array([text(value) if value.is_valid else None for value in values], pa.string())
+
+
+def _with_nanoseconds(value: pa.Scalar) -> str:
+    """Return the text of a time or a duration, whose nanoseconds Python's types would drop."""
+    microseconds, rest = divmod(value.value, 1000)
+    span, digits = datetime.timedelta(microseconds=microseconds), f"{rest:03}" if rest else ""
+    if pa.types.is_duration(value.type):
+        return _scalar_text(span).replace(" seconds", f"{digits} seconds")
+    if microseconds == DAY_MICROSECONDS:
+        return format_text(microseconds, TIME)
+    return (datetime.datetime.min + span).time().isoformat("microseconds" if rest else "auto") + digits
 
 
 def json_text(value: Any) -> str:
