@@ -155,7 +155,7 @@ class _ParquetFile:
         columns = {name: self._columns[self.schema.get_field_index(name)] for name in names}
         rows_max = parquet_batch_rows(self._parquet, None if list(names) == self.schema.names else names)
         stamps = [name for name, column in columns.items() if column.has_96_bits]
-        exact = self._read(self._opened("ns"), stamps, groups, rows_max) if stamps else repeat(None)
+        exact: Iterator[Any] = self._read(self._opened("ns"), stamps, groups, rows_max) if stamps else repeat(None)
         for batch, other in zip(self._read(self._parquet, names, groups, rows_max), exact):
             arrays = [column.restored(batch.column(name), other[name] if name in stamps else None) for name, column in columns.items()]
             yield pa.record_batch(arrays, names=names)
