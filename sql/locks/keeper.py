@@ -9,6 +9,8 @@ Invariants:
 - Every round reads the lease, so none commits after the lease was revoked.
 - After a round whose outcome is unknown, the next one writes the lease, so that no late copy of the former can commit.
 - Sessions hold their locks for at most HOLD_S after a renewal began.  Then they are ended, before any other node revokes the lease.
+- A node revokes a lease that it has lost, above the last deadline that it gave to a commit.  Others would wait for the lease's silence,
+  which a late copy of a renewal starts anew.
 - The only node of a cluster keeps its locks over any pause, because no node revokes the lease that it uses itself.
 - A node without claims has no lease, and does nothing.
 - A node that joins gets replicas only from one that knows it.  So a lone node's sessions end before the new one can revoke their lease.
@@ -107,6 +109,8 @@ class LockKeeper:
         self.signals: LockSignals | None = None
         """None without a cluster."""
         self._lease: _Lease | None = None
+        self._lost: list[_Lease] = []
+        """Leases whose sessions it has ended, until they are revoked."""
         self._claims: dict[Target, list[OwnClaim]] = {}
         self._count = 0
         """Number of these claims."""
@@ -206,6 +210,7 @@ class LockKeeper:
         claims = self.own_claims()
         if claims:
             log.warning("the lease on locks was not renewed in time: %d locks are lost, and their sessions end", len(claims))
+        self._lost += [] if self._lease is None else [self._lease]
         self._lease, self._claims, self._count, self._marked, self._lingering = None, {}, 0, {}, []
         for claim in claims:
             claim.is_lost = True
@@ -254,12 +259,29 @@ class LockKeeper:
             self._has_work = trio.Event()
             try:
                 await self.store()
+                if self._lost and await self._revoke(self._lost[0]):
+                    del self._lost[0]
             except (PortError, SqlError) as error:
                 log.info("locks were not stored: %s", error)
-            if self._lease is None and not self._marked:
+            if self._lease is None and not self._marked and not self._lost:
                 return
             with trio.move_on_after(POLL_S):
                 await self._has_work.wait()
+
+    async def _revoke(self, lease: _Lease) -> bool:
+        """Revoke a lost lease.  Return False if its sessions may still commit.  Raises PortError, SqlError."""
+        txn = self._begin()
+        try:
+            [(_, stored)] = await txn.get_locked([lease.lease_id.key], timeout_s=ROW_WAIT_S)
+            if (row := decode_lease(stored)) is None or row.is_revoked:
+                return True
+            if await txn.read_timestamp() <= lease.expiration:
+                return False
+            put_lease(txn, msgspec.structs.replace(row, is_revoked=True))
+            await txn.commit()
+            return True
+        finally:
+            txn.give_up()
 
     # Rounds.
 

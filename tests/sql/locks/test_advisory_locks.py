@@ -8,7 +8,8 @@ import trio
 from dsdb.env import Address
 from dsdb.sql.errors import SqlError
 from dsdb.sql.locks.keeper import HOLD_S, LockKeeper
-from dsdb.sql.locks.lock_rows import read_leases
+from dsdb.sql.locks.lock_rows import LockLease, put_lease, read_leases
+from dsdb.storage.timestamp import Timestamp
 from tests.node.hosts import Host, Hosts, simulate
 from tests.sim.advisory_sessions import LockSession, open_session
 
@@ -180,6 +181,23 @@ def test_a_holder_that_is_cut_off_loses_its_session_and_cannot_commit(is_clock_s
         assert await state_of(holder.run("COMMIT")) == "57P01"
         assert await other.value("SELECT count(*) FROM t") == 2
         assert await (await open_session(two.node)).value("SELECT pg_try_advisory_lock(2)") is True
+
+    simulate(body)
+
+
+def test_a_late_renewal_does_not_prolong_a_lease_that_its_node_has_lost() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        holder, other = await open_session(two.node), await open_session(one.node)
+        await holder.run("SELECT pg_advisory_lock(1)")
+        hosts.network.block("b", "a")
+        await trio.sleep(HOLD_S + 1)
+        [row] = await read_leases(txn := one.parts.transactions.begin())
+        put_lease(txn, LockLease(row.lease_id, Timestamp(row.expiration + 1)))
+        await txn.commit()
+        hosts.network.heal()
+        with trio.fail_after(HOLD_S / 2):
+            await other.run("SELECT pg_advisory_lock(1)")
 
     simulate(body)
 
