@@ -74,6 +74,9 @@ class SchemaBarrier(msgspec.Struct, frozen=True, array_like=True):
     until: Timestamp
     admits_readers: bool = False
     """Whether queries may pass, because the owner will put up a full barrier before it commits."""
+    node_id: int = 0
+    """The owner's node.  Once that has no lease, any node may remove the barrier, also before `until`.  Nodes of 0.6 store none, because
+    their commits do not check that the barrier is still there."""
 
 
 class TableWatch(msgspec.Struct, frozen=True, array_like=True):

@@ -14,11 +14,15 @@ A changer that fails commits an empty version.  Before it asks for promises, it 
 so that readers do not wait with it.  Barriers are also stored if the transaction has flushed, if they cover more than 256 tables, or if its
 last try at the commit took two seconds.
 
+A stored barrier must not outlive its owner, because writers wait for it.  The owner's node removes those that it no longer needs, also
+after a restart or an outage.  If that node has lost its lease, a waiting statement does so.
+
 Invariants:
 - At most two adjacent versions are in use in the cluster: V+1 is published only when no node uses one before V.  An empty version, which
   only ends promises, counts as the one before it, and need not wait.
 - Every change locks the version before any other row of the catalogue, so commits queue, and neither deadlock nor starve each other.
 - A change that relies on promises commits only if each live lease row is one with which its node has answered (rule 54).
+- A change that relies on stored barriers commits only at a version that still has them.  So removing a barrier is always safe.
 - A draft commits above all commits that were made under leases older than its version.  It needs no lease itself, because its transaction
   has read the version.
 
@@ -28,6 +32,7 @@ Not here: the content of the catalogue (`catalog`), a node's own lease and answe
 import weakref
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TypeAlias, TypeVar
 
 import trio
@@ -55,6 +60,7 @@ from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, Ser
 from dsdb.sql.notice import Notice
 from dsdb.sql.ports.transactions import (
     CommitDisturbedError,
+    DeadlineExceededError,
     Isolation,
     PortError,
     RowLockedError,
@@ -90,6 +96,8 @@ ROW_WAIT_S = 5.0
 _BARRIER_POLL_S = 0.02
 _BARRIER_POLLS = 25
 """Checks of the local catalogue for the end of a barrier, before the node renews its lease to look again."""
+_ABANDONED_POLL_S = 0.5
+"""Interval at which a node that has stored barriers looks whether it still needs them."""
 _TAKE_IDS_S = 5.0
 """For so long, a reservation of ids whose outcome is unknown is repeated."""
 _LIFT_S = 5.0
@@ -150,11 +158,12 @@ class CatalogLeases(NodeLease):
         """How many it has taken last."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Renew the lease while statements use it, and end the promises to changes that have died, until cancelled."""
+        """Renew the lease while statements use it, and end the promises and barriers of changes that have died, until cancelled."""
         await self.renew()
         task_status.started()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._end_old_promises)
+            nursery.start_soon(self._lift_abandoned_barriers)
             await self._keep_lease()
 
     async def _end_old_promises(self) -> None:
@@ -166,6 +175,20 @@ class CatalogLeases(NodeLease):
             await trio.sleep(PROMISE_S)
             if promised is not None and self._stored is not None and self._stored is promised():
                 await self._end_promises(self._stored.version)
+
+    async def _lift_abandoned_barriers(self) -> None:
+        while True:
+            while not self._owners_of_own_barriers():
+                await self._switched.wait()
+            await trio.sleep(_ABANDONED_POLL_S)
+            for owner in sorted(self._owners_of_own_barriers() - self._barrier_owners):
+                await self.lift_barriers(owner)
+                with suppress(PortError, SqlError):
+                    await self.renew()  # another node may have lifted them
+
+    def _owners_of_own_barriers(self) -> set[bytes]:
+        barriers = () if self._stored is None else self._stored.barriers.values()
+        return {barrier.owner for barrier in barriers if barrier.node_id == self.node_id}
 
     async def _end_promises(self, version: int) -> None:
         """End all promises that were made at a version, by a later one.  Wait for no lease: statements wait for this."""
@@ -360,6 +383,8 @@ class CatalogLeases(NodeLease):
             catalog = await self._lock_version(txn, waits=promise is None)
             check(catalog)
             _check_not_barred(barred, catalog, owner)
+            if promise is None:
+                _check_still_barred(barred, catalog)
             await draft.onto_in_slices(catalog)
             format = await self._checked_format(catalog, draft.changes)
             if promise is not None:
@@ -379,6 +404,8 @@ class CatalogLeases(NodeLease):
                 if barred and exclusion is None:
                     await self.lift_barriers(owner)
             raise
+        finally:
+            self.abandon_barriers(owner)
         if format > catalog.format:
             self._on_format(catalog.format, format)
         await self._finish(change, committed, leased)
@@ -461,28 +488,35 @@ class CatalogLeases(NodeLease):
     async def raise_barriers(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
         """Close tables to all transactions except the owner's, until their next version.  A repetition extends the time limit.
 
+        The owner must call `lift_barriers` or `abandon_barriers` at its end.
         admits_readers: as of `SchemaBarrier`; a repetition never opens a table to them again.  Return the time limit.
         Raises SerializationError if statements still use them after BARRIER_WAIT_S, CannotConnectNowError, UnknownOutcomeError.
         """
+        self._barrier_owners.add(owner)
         if not admits_readers:
             await retried(self._outwait_absent)
+        await self.renew_if_old()
         until = Timestamp(await self._fresh_timestamp() + from_milliseconds(BARRIER_MS))
 
         async def edit(editor: CatalogEditor) -> None:
             _check_not_barred(tables, editor.catalog, owner)
             for table in tables:
                 present = editor.catalog.barriers.get(table.table_id)
-                editor.set_barrier(
-                    SchemaBarrier(table.table_id, owner, until, admits_readers and (present is None or present.admits_readers))
-                )
+                is_open = admits_readers and (present is None or present.admits_readers)
+                editor.set_barrier(SchemaBarrier(table.table_id, owner, until, is_open, self.node_id))
 
         with trio.move_on_after(BARRIER_WAIT_S):
             await self.change(edit)
             return until
         raise _still_used(tables[0])
 
+    def abandon_barriers(self, owner: bytes) -> None:
+        """Note that an owner has ended.  The node removes in the background any barriers that it has left."""
+        self._barrier_owners.discard(owner)
+
     async def lift_barriers(self, owner: bytes) -> None:
         """Remove the barriers that a transaction has stored."""
+        self.abandon_barriers(owner)
 
         async def edit(editor: CatalogEditor) -> None:
             for table_id, barrier in editor.catalog.barriers.items():
@@ -492,7 +526,7 @@ class CatalogLeases(NodeLease):
         try:
             await self.change(edit)
         except (PortError, SqlError):
-            pass  # the next transaction that waits for them removes them after their time limit
+            pass  # their node, or a statement that waits for them, tries again
 
     async def wait_unbarred(self, table_id: int) -> None:
         """Wait until no barrier closes a table.  Raises CannotConnectNowError, SerializationError."""
@@ -508,9 +542,17 @@ class CatalogLeases(NodeLease):
                             await self._switched.wait()
                 finally:
                     self.barrier_waits -= 1
-            if barrier is not None and await retried(self._fresh_timestamp) > barrier.until:
+            if barrier is not None and await retried(partial(self._has_lapsed, barrier)):
                 await self.lift_barriers(barrier.owner)
             await self.renew()
+
+    async def _has_lapsed(self, barrier: SchemaBarrier) -> bool:
+        """Tell whether the time of a barrier is over, or the lease of its owner's node."""
+        now = await self._fresh_timestamp()
+        if now > barrier.until or barrier.node_id in (0, self.node_id):
+            return now > barrier.until
+        [row] = await self._begin().get([lease_key(barrier.node_id)])
+        return row is None or decode_lease(row).expiration < now
 
     async def wait_in_use(self, version: int) -> None:
         """Wait until every node uses a committed version or a later one, or has lost its lease.  Raises PortError, SqlError."""
@@ -607,6 +649,13 @@ def _check_not_barred(tables: Sequence[TableDescriptor], catalog: Catalog, owner
         present = catalog.barriers.get(table.table_id)
         if not is_same_definition(catalog.table_by_id(table.table_id), table) or (present is not None and present.owner != owner):
             raise changed_by_others(table, catalog)
+
+
+def _check_still_barred(tables: Sequence[TableDescriptor], catalog: Catalog) -> None:
+    """Raise DeadlineExceededError if others have lifted the barrier of one of some tables, and so may have used it."""
+    for table in tables:
+        if (barrier := catalog.barriers.get(table.table_id)) is None or barrier.admits_readers:
+            raise DeadlineExceededError(f'table "{table.name}" was opened again, because this node was taken for dead')
 
 
 def _still_used(table: TableDescriptor) -> SerializationError:

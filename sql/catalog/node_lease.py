@@ -194,6 +194,8 @@ class NodeLease:
         """The error of the last such renewal."""
         self._is_used = False
         """Whether a statement has used the catalogue since the last renewal.  If not, the lease may expire."""
+        self._barrier_owners: set[bytes] = set()
+        """The transactions and jobs of this node that need their stored barriers.  The lease stays meanwhile, as their sign of life."""
         self._has_left = False
         """Whether the node has given up its lease for good."""
 
@@ -417,7 +419,8 @@ class NodeLease:
                 self._trust.issued_before(self._duration_s / 2)
             await trio.sleep(pause_s)
             lags = self._row is not None and self._current is not None and self._row.version < self._current.version
-            if not (self._is_used or self._users or lags or self.unanswered_s) and not (self.users and self.users.has_writers()):
+            is_needed = self._is_used or self._users or self._barrier_owners or lags or self.unanswered_s
+            if not is_needed and not (self.users and self.users.has_writers()):
                 continue
             try:
                 await self.renew()

@@ -132,6 +132,24 @@ def completed(table: TableDescriptor) -> TableDescriptor:
     return table
 
 
+def has_arrived(table: TableDescriptor, first: TableDescriptor, target: TableDescriptor) -> bool | None:
+    """Tell whether an ended change has led a table to its target, or was undone.  None: the table does not tell.
+
+    It compares only the parts in which the two versions differ, because later changes may have altered others.
+    """
+    before, after, now = _parts(first), _parts(_last(table, target)), _parts(table)
+    signs = [part in now for part in after if part not in before] + [part not in now for part in before if part not in after]
+    if table.primary.index_id == first.primary.index_id != target.primary.index_id:
+        return False  # the rows were not rewritten
+    return signs[0] if len(set(signs)) == 1 else None
+
+
+def _parts(table: TableDescriptor) -> tuple[object, ...]:
+    """Return the columns, indexes and constraints of a table.  A rewrite takes new ids of indexes at each try, so these are left out."""
+    indexes = [_replace(index, index_id=0) for index in (table.primary, *table.indexes)]
+    return (*table.columns, *indexes, *table.checks, *table.foreign_keys)
+
+
 def _is_same(current: TableDescriptor, target: TableDescriptor) -> bool:
     if (current.layout_id, current.indexes, current.checks) != (target.layout_id, target.indexes, target.checks):
         return False

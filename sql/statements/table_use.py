@@ -71,4 +71,6 @@ async def finish_statement(execution: Execution) -> None:
         if execution.plan is not None and execution.plan.is_writing:
             check_unbarred(execution.tables, execution.attempt.held, execution.txn)
             await take_implicit(execution.session, execution.services, execution)
-        execution.session.locks.check()
+        # A schema change that has committed by itself must not be reported as rolled back.
+        if execution.is_in_txn_block or not execution.session.has_committed:
+            execution.session.locks.check()

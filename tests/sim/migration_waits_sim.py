@@ -6,16 +6,22 @@ In each round one node migrates the table, and all nodes write to it.  One of th
 
 Invariants:
 - A write at a node without a fault waits at most WAIT_S.  That is the time in which the leases of the failed node run out.
-- A migration succeeds, or fails with an error that a fault can cause.  If it succeeds, the table has the change; if it fails, not.
+- A node without a fault keeps its job, and a migration of one statement succeeds there.
+- Otherwise a migration may fail with an error that a fault can cause.  If it succeeds, the table has the change; if it fails, not.
 """
 
+import random
 from collections import Counter
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from itertools import count
+from typing import NamedTuple
+from unittest import mock
 
 import trio
 
+from dsdb.jobs.schema_changes import SchemaChanges
+from dsdb.sql.catalog import leases
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.errors import SqlError
@@ -28,8 +34,12 @@ from tests.sim.node_sim import Host, Simulation
 ROUNDS = 3
 ROWS = 120
 FAULT_S = (1.0, 13.0)
-WAIT_S = 20.0
+WAIT_S = 18.0
+AT_BARRIER = -1
+"""When a barrier is stored.  In such a round every commit stores its barriers, as a large one does."""
+ADOPTED = "jobs adopted"
 EXPECTED = ("40001", "40003", "55P03", "57P01", "57P03")
+_JOBS = "SELECT 1 FROM system.jobs WHERE kind = 'schema change' AND state IN ('running', 'reverting')"
 _TYPE = "SELECT count(*) FROM pg_attribute WHERE attrelid = '{t}'::regclass AND attname = '{column}' AND atttypid = 'numeric'::regtype"
 _INDEX = "SELECT count(*) FROM pg_indexes WHERE indexname = '{t}_new'"
 MIGRATIONS = (
@@ -47,25 +57,57 @@ MIGRATIONS = (
 """Statements, and a query that gives 1 if they have taken effect."""
 
 
+class Round(NamedTuple):
+    """A migration and a fault."""
+
+    migration: int
+    """Its place in MIGRATIONS."""
+    mode: str
+    hits_changer: bool
+    """Whether the fault hits the node of the migration."""
+    fault: str
+    seconds: float
+    versions: int
+    """The fault begins `delay_s` after so many versions of the catalogue are committed, or AT_BARRIER."""
+    delay_s: float = 0.0
+
+
+def draw_round(chance: random.Random) -> Round:
+    """Return a random round."""
+    return Round(
+        chance.randrange(len(MIGRATIONS)),
+        chance.choice(("postgres", "strict")),
+        chance.random() < 0.7,
+        chance.choice(("crash", "power", "partition", "partition")),
+        chance.uniform(*FAULT_S),
+        chance.choice((AT_BARRIER, AT_BARRIER, 1, 1, 2, 2, 3, 4, 5)),
+        0.1 * chance.random() ** 3,
+    )
+
+
 class WaitsSimulation(Simulation):
     """One run."""
 
+    rounds: Sequence[Round] = ()
+
     async def run(self) -> Model:
         self.ids = count(ROWS + 1)
-        self.versions_left, self.is_due = 0, trio.Event()
-        """The fault comes when so many more versions of the catalogue are committed."""
+        self.versions_left, self.is_due, self.is_aimed_at_barrier = 0, trio.Event(), False
         self.hooks.wrap(table_change, "SMALL_ROWS_MAX", lambda _: ROWS // 2)
-        self.hooks.wrap(CatalogLeases, "_publish", self.counting)
+        self.hooks.wrap(CatalogLeases, "_publish", self.counting_versions)
+        self.hooks.wrap(CatalogLeases, "raise_barriers", self.noting_barriers)
+        self.hooks.wrap(SchemaChanges, "work", self.counting_adoptions)
         async with trio.open_nursery() as self.nursery:
             for _ in range(node_sim.HOSTS):
                 await self.add_host()
             await self.set_up()
-            for number in range(ROUNDS):
-                await self.run_round(f"t{number}")
+            for number, planned in enumerate(self.rounds or [draw_round(self.chance) for _ in range(ROUNDS)]):
+                with mock.patch.object(leases, "PROMISED_TABLES_MAX", 0) if planned.versions == AT_BARRIER else nullcontext():
+                    await self.run_round(f"t{number}", planned)
             self.nursery.cancel_scope.cancel()
         return self.model
 
-    def counting(self, publish: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
+    def counting_versions(self, publish: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
         async def counted(*arguments: object) -> None:
             self.versions_left -= 1
             if not self.versions_left:
@@ -74,28 +116,49 @@ class WaitsSimulation(Simulation):
 
         return counted
 
-    async def run_round(self, table: str) -> None:
-        chance = self.chance
+    def noting_barriers(self, raise_barriers: Callable[..., Awaitable[object]]) -> Callable[..., Awaitable[object]]:
+        async def noted(*arguments: object, **options: object) -> object:
+            until = await raise_barriers(*arguments, **options)
+            if self.is_aimed_at_barrier and not self.is_due.is_set():
+                self.model.events["faults at a barrier"] += 1
+                self.is_due.set()
+                await trio.sleep(0.001)
+            return until
+
+        return noted
+
+    def counting_adoptions(self, work: Callable[..., Awaitable[None]]) -> Callable[..., Awaitable[None]]:
+        def counted(*arguments: object) -> Awaitable[None]:
+            self.model.events[ADOPTED] += 1
+            return work(*arguments)
+
+        return counted
+
+    async def run_round(self, table: str, planned: Round) -> None:
         await self.patiently(0, f"CREATE TABLE {table} (id INT PRIMARY KEY, n INT)")
         await self.patiently(0, f"INSERT INTO {table} SELECT id, id FROM generate_series(1, {ROWS}) AS id")
-        changer, mode = chance.choice(self.hosts), chance.choice(("postgres", "strict"))
-        victim = changer if chance.random() < 0.6 else chance.choice(self.hosts)
-        text, query = (each.format(t=table) for each in chance.choice(MIGRATIONS))
-        self.versions_left, self.is_due = chance.choice((1, 1, 2, 2, 3, 4, 5)), trio.Event()
-        self.about = f"{text!r} in {mode} mode at {changer.name}, version {self.versions_left}"
-        self.is_migrating = True
+        (changer, other), mode = self.chance.sample(self.hosts, 2), planned.mode
+        victim = changer if planned.hits_changer else other
+        text, query = (each.format(t=table) for each in MIGRATIONS[planned.migration])
+        self.versions_left, self.is_due, self.is_aimed_at_barrier = planned.versions, trio.Event(), planned.versions == AT_BARRIER
+        self.about = f"{text!r} at {changer.name}, {planned}"
+        self.is_migrating, adopted = True, self.model.events[ADOPTED]
         async with trio.open_nursery() as writers:
             for host in self.hosts:
                 if host is not victim:
                     writers.start_soon(self.write, host, table, mode)
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self.fail, victim)
+                nursery.start_soon(self.fail, victim, planned)
                 has_succeeded = await self.migrate(changer, mode, text)
                 self.is_due.set()
             self.is_migrating = False
         with trio.fail_after(60):
-            while await self.patiently(0, "SELECT 1 FROM system.jobs WHERE kind = 'schema change' AND state IN ('running', 'reverting')"):
+            while await self.patiently(0, _JOBS):  # noqa: ASYNC110 (no event to wait for)
                 await trio.sleep(0.5)
+        if victim is not changer and self.model.events[ADOPTED] > adopted:
+            raise Violation(f"the job of a healthy node was adopted: {self.about}")
+        if victim is not changer and ";" not in text and not has_succeeded:
+            raise Violation(f"the statement of a healthy node has failed: {self.about}")
         if has_succeeded is not None and await self.patiently(0, query) != [(int(has_succeeded),)]:
             raise Violation(f"the table differs from the outcome, {'success' if has_succeeded else 'failure'}: {self.about}")
 
@@ -110,7 +173,7 @@ class WaitsSimulation(Simulation):
                     await session.all(f"SET isolation_mode = '{mode}'; {text}")
                     outcome = True
             except SqlError as error:
-                self.model.events[f"migration: {error.sqlstate} {error.message[:70]}"] += 1
+                self.model.events[f"migration: {error.sqlstate}"] += 1
                 if error.sqlstate not in EXPECTED and not died.is_set():
                     raise Violation(f"{error.sqlstate} {error}: {self.about}") from error
                 outcome = None if error.sqlstate == "40003" or died.is_set() else False
@@ -125,12 +188,10 @@ class WaitsSimulation(Simulation):
         self.model.events[f"migration has succeeded: {outcome}"] += 1
         return outcome
 
-    async def fail(self, host: Host) -> None:
-        chance = self.chance
-        kind, seconds, delay_s = chance.choice(("crash", "power", "partition", "partition")), chance.uniform(*FAULT_S), chance.random() ** 3
+    async def fail(self, host: Host, planned: Round) -> None:
+        kind = planned.fault
         await self.is_due.wait()
-        await trio.sleep(0.1 * delay_s)
-        self.about += f"; {kind} of {host.name} for {seconds:.1f} s at {trio.current_time():.1f}"
+        await trio.sleep(planned.delay_s)
         if kind == "partition":
             for other in self.hosts:
                 if other is not host:
@@ -138,7 +199,7 @@ class WaitsSimulation(Simulation):
                     self.network.block(other.name, host.name)
         else:
             self.kill(host, is_silent=kind == "power")
-        await trio.sleep(seconds)
+        await trio.sleep(planned.seconds)
         self.heal()
         if kind != "partition":
             await self.start(host)
@@ -149,7 +210,7 @@ class WaitsSimulation(Simulation):
         while self.is_migrating or not has_written:
             has_written = await self.write_once(host, table, mode)
             if (waited_s := trio.current_time() - waiting_since) > WAIT_S:
-                print(f"WAIT {self.seed} {waited_s:.1f} {has_written} since {waiting_since:.1f}: {self.about}") if has_written else None
+                raise Violation(f"a write at {host.name} has waited for {waited_s:.1f} s: {self.about}")
             if has_written:
                 self.model.events[f"writes that waited {int(waited_s) // 5 * 5:2} s or more"] += 1
                 waiting_since = trio.current_time()
@@ -173,9 +234,10 @@ class WaitsSimulation(Simulation):
         return False
 
 
-def simulate(seed: int, events: Counter[str] | None = None) -> Model:
-    """Run one seed.  Raises Violation."""
-    return node_sim.simulate(seed, 0, ("crash",), clients=("count",), events=events, kind=WaitsSimulation)
+def simulate(seed: int, events: Counter[str] | None = None, rounds: Sequence[Round] = ()) -> Model:
+    """Run one seed.  rounds: instead of those that it draws.  Raises Violation."""
+    kind = type("Chosen", (WaitsSimulation,), {"rounds": rounds})
+    return node_sim.simulate(seed, 0, ("crash",), clients=("count",), events=events, kind=kind)
 
 
 if __name__ == "__main__":

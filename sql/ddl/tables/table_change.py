@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 import msgspec
+import trio
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import needs_session
@@ -23,7 +24,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import NotAtOnceError
 from dsdb.sql.catalog.jobs.claims import Claim
-from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
+from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, SchemaJob
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.catalog.transition import Work, WorkKind, has_work, next_step
 from dsdb.sql.ddl.core.checks import check_changes
@@ -125,12 +126,14 @@ class TableChangePlan:
         services, session = execution.services, execution.session
         notices: tuple[Notice, ...] = ()
         found: SchemaJob | None = None
-        begun: SchemaJob | None = None
+        versions: tuple[TableDescriptor, TableDescriptor] | None = None
+        claim: Claim[SchemaJob] | None = None
 
         async def begin(editor: CatalogEditor) -> None:
-            nonlocal notices, found
+            nonlocal notices, found, versions
             found = None
             change = await edit_idle(self._edit, editor)
+            versions = (change.old, change.altered or change.new) if isinstance(change, TableChange) else None
             if isinstance(change, TableChange) and is_row_type_used(change.old, change.new, editor.catalog):
                 raise TxnBlockNeededError
             if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
@@ -147,27 +150,49 @@ class TableChangePlan:
             else:
                 notices = change
 
-        def committed() -> None:
-            nonlocal begun
-            begun = found
+        def committed() -> Claim[SchemaJob] | None:
+            nonlocal claim
             if found is None:
                 session.note_commit()
+            else:
+                claim = Claim(found, found.node_id, services.begin)
+            return claim
 
         give_up_at = deadline_of(execution)
         while True:
             try:
-                await commit_change(begin, execution, committed)
+                await _commit_with_heartbeats(begin, execution, committed)
                 break
             except BusyTableError as error:
                 await wait_for_change(error.table, execution, give_up_at)
             except BaseException as error:
-                if begun is None or not (is_cancelled() or isinstance(error, UnknownOutcomeError)):
+                if claim is None or not (is_cancelled() or isinstance(error, UnknownOutcomeError)):
                     raise
                 break  # the job has begun, so it must be led to its end; it sees the cancellation itself
-        if begun is not None:
-            claim = Claim(begun, begun.node_id, services.begin)
-            await OnlineChange(claim, services, client=execution, committed=session.note_commit).run()
+        if claim is not None:
+            await OnlineChange(claim, services, client=execution, committed=session.note_commit, versions=versions).run()
         return Result(self._tag, notices=notices)
+
+
+async def _commit_with_heartbeats(
+    edit: Callable[[CatalogEditor], Awaitable[None]], execution: Execution, committed: Callable[[], Claim[SchemaJob] | None]
+) -> None:
+    """Do as `commit_change`, and keep the claim that `committed` returns until all nodes use the new version.
+
+    That may take until the lease of a dead node has run out, and another node would adopt a job that is silent for so long.
+    """
+
+    def keep_claim() -> None:
+        if (claim := committed()) is not None:
+            nursery.start_soon(claim.keep, BEAT_S)
+
+    try:
+        async with trio.open_nursery() as nursery:
+            await commit_change(edit, execution, keep_claim)
+            nursery.cancel_scope.cancel()
+    except ExceptionGroup as group:
+        failure = group.exceptions[0]  # of the change, because heartbeats raise nothing
+        raise failure from failure.__cause__
 
 
 def needs_statement_job(change: TableChange, binder: StatementBinder) -> bool:

@@ -3,7 +3,7 @@
     barrier ▸ the transaction runs, the barrier is extended ▸ COMMIT removes it with the old version of the table
                                                        └─ an error ▸ the barrier is lifted
 
-Queries go on until the COMMIT begins; other statements wait.  If this node dies, they go on after the barrier's time limit.
+Queries go on until the COMMIT begins; other statements wait.  If this node dies, they go on when its lease has run out.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -51,6 +51,8 @@ async def barring_tables(tables: Sequence[TableDescriptor], owner: bytes, catalo
         with trio.CancelScope(shield=True), trio.move_on_after(_OPEN_S):
             await catalogs.lift_barriers(owner)
         raise
+    finally:
+        catalogs.abandon_barriers(owner)
 
 
 async def _extend(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogLeases) -> None:

@@ -6,11 +6,13 @@
 
 Invariants:
 - The catalogue says how far the change has come.  So any node can continue it, and two that do so at the same time do no harm.
-- If any node undoes a change, its statement fails.
+- If any node undoes a change, its statement fails.  If the job's row is gone, the table's descriptor tells how the change has ended.
+- A node whose job was adopted undoes it only for its client.  Its own errors may come from the work of the other node.
 - A transient failure, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
   undone whole.  Once no work is left, it cannot be cancelled any more.
 - In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`core.locks`).
-- While the node lives, the job's row gets a heartbeat every BEAT_S (`dsdb.jobs.schema_changes` takes over silent jobs).
+- While the node lives, the job's row gets a heartbeat every BEAT_S, from its commit on.
+  `dsdb.jobs.schema_changes` takes over silent jobs.
 
 Not here: which steps a change has (`catalog.transition`), their work (`table_work`), and changes without steps (`statement_job`).
 """
@@ -33,7 +35,7 @@ from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, STATEMENT_CHARS_MAX, JobSt
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
-from dsdb.sql.catalog.transition import Step, Work, WorkKind, decode_target, encode_target, has_work, next_step
+from dsdb.sql.catalog.transition import Step, Work, WorkKind, decode_target, encode_target, has_arrived, has_work, next_step
 from dsdb.sql.ddl.core.locks import JobLocks
 from dsdb.sql.ddl.tables.online.chunks import ChangeGoneError, OnlineChunks
 from dsdb.sql.ddl.tables.online.statement_job import StatementJob, reopen
@@ -125,15 +127,27 @@ class _Position(msgspec.Struct, frozen=True):
 class OnlineChange:
     """Runs one job on this node."""
 
-    def __init__(self, claim: Claim[SchemaJob], services: Services, *, client: Execution | None, committed: Callable[[], None]) -> None:
-        """client: the statement that began it, if that waits; committed: is called when the change can no longer be undone."""
+    def __init__(
+        self,
+        claim: Claim[SchemaJob],
+        services: Services,
+        *,
+        client: Execution | None,
+        committed: Callable[[], None],
+        versions: tuple[TableDescriptor, TableDescriptor] | None = None,
+    ) -> None:
+        """client: the statement that began it, if that waits; committed: is called when the change can no longer be undone.
+
+        versions: of the table before and after the change, for the client.
+        """
+        self._versions = versions
         self._claim, self._job = claim, claim.row
         claim.on_heartbeat = self._on_heartbeat
         self._services = services
         self._catalogs = services.catalogs
         self._locks = None if client is None else JobLocks(client)
         self._is_own = client is not None
-        self._has_row = client is None
+        self._has_row = client is None or claim.row.beat != MIN_TIMESTAMP
         """Whether the job's row stays after its end.  A statement that ends before its first heartbeat leaves none."""
         self._committed = committed
         self._failure: SqlError | None = _cancelled_by_job() if claim.row.is_cancelled else None
@@ -169,6 +183,7 @@ class OnlineChange:
             if not self._left and not (has_succeeded and is_cancelled()):
                 raise
         finally:
+            self._catalogs.abandon_barriers(self._job.key)
             log.info("schema change %d %s", self._job.job_id, self._outcome())
         if self._left:
             hint = f"The change is job {self._job.job_id}, which another node leads to its end: see SHOW JOBS."
@@ -227,6 +242,8 @@ class OnlineChange:
                 if is_transient and trio.current_time() < self._progressed_at + UNAVAILABLE_S:
                     self._job = msgspec.structs.replace(self._job, rows=0)
                     await trio.sleep(_PAUSE_S)  # the next round does the work again
+                elif await self._is_adopted():
+                    self._is_lost = True
                 else:
                     if self._failure is not None:
                         await trio.sleep(_PAUSE_S)
@@ -398,6 +415,13 @@ class OnlineChange:
             self._working.cancel()
         return {"rows": self._job.rows}
 
+    async def _is_adopted(self) -> bool:
+        """Tell whether another node has taken the job since the last heartbeat."""
+        with suppress(PortError):
+            stored = await schema_job(self._services.begin(), self._job.job_id)
+            return stored is None or stored.node_id != self._job.node_id
+        return False
+
     async def _look_for_cancel(self) -> None:
         """Notice a CANCEL JOB since the last heartbeat.  Otherwise a change that ends before the next one would ignore it."""
         with suppress(PortError):
@@ -425,7 +449,9 @@ class OnlineChange:
         txn = self._services.begin()
         stored = await schema_job(txn, self._job.job_id)
         if stored is None:
-            return  # it has ended here, in an attempt whose outcome was not known at first
+            # It has ended here, in an attempt whose outcome was not known at first, or so long ago that its row was deleted.
+            self._learn_from_table(table)
+            return
         if not stored.state.has_ended:
             # DROP ends the change.  TRUNCATE completes it, or finishes undoing it.
             if table is None:
@@ -441,6 +467,22 @@ class OnlineChange:
             self._committed()
         elif self._failure is None:
             self._failure = _error_of(stored)
+
+    def _learn_from_table(self, table: TableDescriptor | None) -> None:
+        """Find out by its descriptor how a change has ended."""
+        has_succeeded = None if table is None or self._versions is None else has_arrived(table, *self._versions)
+        if has_succeeded:
+            self._failure = None
+            self._committed()
+        elif has_succeeded is None:
+            self._failure = UnknownOutcomeError(
+                "the outcome of the change is not known: its job is no longer listed, and the table was changed again or dropped",
+                hint="Look at the table before you run the statement again.",
+            )
+        elif self._failure is None:
+            self._failure = SerializationError(
+                "another node has undone the change, and its job with the reason is no longer listed", hint="Run the statement again."
+            )
 
 
 def is_cancelled() -> bool:
