@@ -1,0 +1,1 @@
+"""Compares an earlier release with this code."""
