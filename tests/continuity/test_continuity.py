@@ -139,6 +139,13 @@ def test_prepared_statements_and_the_seed_come_back(connection: Connection) -> N
         assert value(connection, "SELECT count(*) FROM pg_prepared_statements") == 119
 
 
+def test_a_prepared_statement_keeps_its_dialect(connection: Connection) -> None:
+    for text in ("/* first */ prepare own AS SELECT 7 / 2", "SET dialect = duckdb", "PREPARE other AS FROM sink SELECT (7 + count(*)) / 2"):
+        connection.execute(text)
+    end_session(connection)
+    assert [value(connection, f"EXECUTE {name}") for name in ("own", "other")] == [3, 3.5]
+
+
 @pytest.mark.parametrize(
     ("setup", "affected"),
     [

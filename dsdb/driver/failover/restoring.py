@@ -6,6 +6,7 @@ from dsdb.driver.adapt import dump_parameters
 from dsdb.driver.failover.losses import SEED, STATE_LOST, Loss, has, loss_of
 from dsdb.driver.failover.unreported import SettingStatement
 from dsdb.driver.outcomes import encode_execute, error_of_message
+from dsdb.driver.statement_text import skip_comments
 from dsdb.driver.wire import FAIL_TRANSACTION, Wire, WireClosedError
 from dsdb.errors import OperationalError, SessionStateLost
 from dsdb.large_imports import deferrable_pattern
@@ -131,7 +132,9 @@ def _restore_objects(lost: Wire, wire: Wire, losses: list[Loss]) -> list[Loss]:
     failed = []
     temporary = [each for each in losses if each.what.startswith(("temporary", "further temporary"))]
     for name, text in lost.prepared.items():
-        if any(has(each.pattern, text) for each in temporary) or type(run_on_wire(wire, text)) is ErrorMessage:
+        # The node has reported the translation of a statement in DuckDB's dialect.
+        sql = "PREPARE /* dialect: postgresql */" + skip_comments(text)[len("PREPARE") :]
+        if any(has(each.pattern, text) for each in temporary) or type(run_on_wire(wire, sql)) is ErrorMessage:
             failed.append(loss_of(f'prepared statement "{name}"'))
     if lost.report is not None and lost.report.random is not None and lost.report.random[1] <= DRAWS_MAX:
         seed, draws = lost.report.random

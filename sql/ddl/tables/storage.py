@@ -53,8 +53,8 @@ def set_parameters(action: SetParameters, alteration: Alteration) -> None:
         for name, value in action.parameters:
             if name == arrow_decimal.ARROW_DECIMAL:
                 decimal = None if action.is_reset else arrow_decimal.read_arrow_decimal(value, column)
-        others = [each for each in action.parameters if each.name != arrow_decimal.ARROW_DECIMAL]
-        parameters = changed_parameters(column.parameters, _replace(action, parameters=tuple(others)), OF_COLUMNS)
+        kept = [each for each in action.parameters if each.name != arrow_decimal.ARROW_DECIMAL]
+        parameters = changed_parameters(column.parameters, _replace(action, parameters=tuple(kept)), OF_COLUMNS)
         alteration.replace_column(column, parameters=parameters, arrow_decimal=decimal)
         return
     for name, value in action.parameters:
