@@ -15,6 +15,9 @@ from bench.plateau.census import census
 from bench.scale_out.node import main
 from dsdb.node.parts import NodeParts
 from dsdb.sql.resources.sized_cache import cached_bytes
+from dsdb.storage.columnar.caches.write_tracker import Segment
+from dsdb.storage.columnar.scans.merge import block_identity
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span
 
 BLOCK_BYTES = 80
 """About the mean size of a block of Python's allocator."""
@@ -40,6 +43,7 @@ def _write_sizes(parts: NodeParts, duckdb_bytes: int, path: str) -> None:
     mallinfo = ctypes.CDLL(None).mallinfo2
     mallinfo.restype = _MallocInfo
     malloc, rocksdb, context = mallinfo(), parts._opened.engine.statistics(), parts.store._context
+    cached = _column_cache_sizes(parts)
     sizes = {
         "resident": int(status["VmRSS"].split()[0]) << 10,
         "files": int(status["RssFile"].split()[0]) << 10,
@@ -50,7 +54,7 @@ def _write_sizes(parts: NodeParts, duckdb_bytes: int, path: str) -> None:
         "DuckDB": duckdb_bytes,
         "memtables": rocksdb["memtable_bytes"],
         "block cache": rocksdb["cache_bytes"],
-        "columns": context.column_cache.size_bytes,
+        **{name: cached[name] for name in ("blocks", "old blocks", "merged", "old merged", "columns")},
         "rows": context.row_cache.size_bytes,
         "plans": cached_bytes(),
         "sessions": parts.sessions.memory.taken_bytes,
@@ -58,26 +62,31 @@ def _write_sizes(parts: NodeParts, duckdb_bytes: int, path: str) -> None:
     Path(path).write_text(json.dumps(sizes))
 
 
-def _column_cache_kib(parts: NodeParts) -> Counter[str]:
-    """Return the size of the column cache by the types of its keys and values."""
-    sizes = Counter[str]()
-    for key, entry in parts.store._context.column_cache._values._entries.items():
-        sizes[f"KiB in the column cache: {_kind_of(key)} → {_kind_of(entry.value)}"] += entry.size_bytes
-    return Counter({name: size >> 10 for name, size in sizes.items()})
+def _column_cache_sizes(parts: NodeParts) -> Counter[str]:
+    """Return the bytes of the column cache by the kind of its values, and by whether any reader can still use them."""
+    context, sizes = parts.store._context, Counter[str]()
+    entries = context.blocks.entries(Span(KEY_MIN, KEY_MAX))
+    live = {block_identity(run) for entry in entries for run in (entry, *entry.runs, *entry.past_runs)}
+    for key, cached in context.column_cache._values._entries.items():
+        match key:
+            case Segment():
+                name = "merged" if context.column_cache.is_current(key) else "old merged"
+            case (bytes(), int(), int(), _):
+                name = "blocks" if key[:3] in live else "old blocks"
+            case ((bytes(), int(), int()) as identity, _):
+                name = "blocks" if identity in live else "old blocks"
+            case _:
+                name = "columns"
+        sizes[name] += cached.size_bytes
+    return sizes
 
 
-def _kind_of(value: object) -> str:
-    if type(value) is tuple and len(value) < 5:
-        return f"({', '.join(map(_kind_of, value))})"
-    return value if isinstance(value, str) else type(value).__name__
-
-
-async def count_objects(parts: NodeParts, path: str) -> None:
+async def count_objects(_: NodeParts, path: str) -> None:
     """Write a census to a file."""
-    _write_census(parts, path)
+    _write_census(path)
 
 
-def _write_census(parts: NodeParts, path: str) -> None:
+def _write_census(path: str) -> None:
     """A child process takes it, because it would change the node's heap and collector."""
     if child := os.fork():
         os.waitpid(child, 0)
@@ -85,7 +94,7 @@ def _write_census(parts: NodeParts, path: str) -> None:
     try:
         gc.disable()  # finalizers would act on the node's files
         gc.unfreeze()
-        Path(path).write_text(json.dumps(census() + _column_cache_kib(parts)))
+        Path(path).write_text(json.dumps(census()))
     except Exception:  # the root of the child
         Path(path).write_text(json.dumps({traceback.format_exc(): 1}))
     finally:

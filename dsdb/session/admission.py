@@ -182,15 +182,22 @@ class Overload:
         """The last clients that have given up on admitted transactions: when, and the transaction's age; infinite unless that was early."""
         self._early_s = 0.0
         """The mean of these ages at the last evidence."""
+        self._early_since = -math.inf
+        """When the first evidence of this series came."""
         self._short_waits = 0
         """Consecutive clients that have given up in the queue after much less time than that."""
 
-    def note_running(self, now: float, *, transaction_s: float, statement_s: float) -> None:
-        """Count a client that gives up on an admitted transaction, with the ages of that and of its statement."""
+    def note_running(self, now: float, *, transaction_s: float, statement_s: float, lag_s: float) -> None:
+        """Count a client that gives up on an admitted transaction, with the ages of that and of its statement, and the loop's lag."""
         self._running.append((now, transaction_s if statement_s < EARLY_AGE_PART * transaction_s else math.inf))
         early = [age_s for at, age_s in self._running if age_s < math.inf and now - at < OVERLOAD_S_MIN]
-        if self.patience_s and len(early) >= GIVEN_UP_MIN:
-            self.limits_transactions_until, self._early_s = now + TRANSACTIONS_LIMITED_S, sum(early) / len(early)
+        if len(early) < GIVEN_UP_MIN:
+            return
+        if now > self.limits_transactions_until + OVERLOAD_S_MIN:
+            self._early_since = now
+        # A program that is killed gives up only once, so the first evidence delays others for no longer than a statement takes.
+        lasts_s = TRANSACTIONS_LIMITED_S if self.patience_s and now >= self._early_since + CONFIRMED_S else STALLED_S + 2 * lag_s
+        self.limits_transactions_until, self._early_s = max(self.limits_transactions_until, now + lasts_s), sum(early) / len(early)
 
     def note_queued(self, waited_s: float) -> None:
         """Count a client that gives up in the queue."""
@@ -433,7 +440,7 @@ class Admission(TransactionSlots):
         # The statement may have waited in its socket for a whole iteration of the loop.
         statement_s = max(statement_s, now - self.swept_at, self._last_lag_s)
         was_limited = now < self._overload.limits_transactions_until
-        self._overload.note_running(now, transaction_s=transaction_s, statement_s=statement_s)
+        self._overload.note_running(now, transaction_s=transaction_s, statement_s=statement_s, lag_s=self._last_lag_s)
         if not was_limited and now < self._overload.limits_transactions_until and not self._fixed_limit:
             self.limit = min(self.limit, SLOTS)
 

@@ -176,11 +176,23 @@ def test_long_transactions_whose_statements_end_in_time_get_no_error(pause_s: fl
     play(body, has_lag=False)
 
 
+def test_a_program_that_is_killed_and_started_again_gets_no_error() -> None:
+    async def body(scene: Scene) -> None:
+        for _ in range(2):
+            async with scene.crowd(LONG_BLOCK, 25, timeout_s=1) as outcomes:
+                await trio.sleep(3.5)
+                for session in list(scene.one.parts.sessions.running.sessions):
+                    session.interrupt(None)
+            assert list(outcomes) == ["ok"]
+
+    play(body, has_lag=False)
+
+
 @pytest.mark.long
 def test_the_slots_stay_few_for_a_while_after_clients_gave_up_on_transactions(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(scene: Scene) -> None:
         async with scene.crowd("; ".join(LONG_BLOCK), 40, TIMEOUT_S) as outcomes:
-            await trio.sleep(4)
+            await trio.sleep(5)
             await count_anew(3, outcomes)
             assert outcomes["ok"] > 0.85 * 10 * 3
         async with scene.crowd(LONG_BLOCK, 25):

@@ -27,8 +27,6 @@ from bench.scale_out.virtual.machine import Socket
 from bench.scale_out.virtual.wire import VirtualConnection
 from tests.released.loads.load import CLIENT_STATEMENT, CLIENT_TRANSACTION, RECOVERY_S, SLOW_FROM_S, Load, Outcome
 
-START_S = 1.0
-"""The clients begin within this time."""
 SLOW_TIMES = 30
 CANCEL_REQUEST = struct.pack("!ii", 16, 80877102)
 READ, UPDATE = "SELECT n FROM t WHERE id = {}", "UPDATE t SET n = n + 1 WHERE id = {}"
@@ -78,7 +76,7 @@ class Run:
             self.events.at(self.began + SLOW_FROM_S, partial(self._slow_down, SLOW_TIMES))
             self.events.at(self.began + SLOW_FROM_S + load.slow_s, partial(self._slow_down, 1))
         for client in clients:
-            self.after(self.chance.uniform(0, START_S), client.begin)
+            self.after(self.chance.uniform(0, load.start_s), client.begin)
         with suppress(TimeoutError):
             self.events.run_until(lambda: False, load.seconds)
         for client in clients:

@@ -24,6 +24,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, repr_o
     think_s: float = 0.0
     rest_s: float = 0.0
     """Mean pauses between statements, and between transactions."""
+    start_s: float = 1.0
+    """The clients begin within this time."""
     seconds: float = 6.0
     slow_s: float = 0.0
     """The nodes work very slowly for so long.  Errors count only once they have recovered."""
