@@ -69,10 +69,13 @@ class MixedLoad:
     def _cpu_s(self) -> float:
         return precise_cpu_s(self._node.pid) + time.process_time()
 
+    def _pause_s(self) -> float:
+        return max((self._cpu_s() - self._began_cpu_s) / self._share - (time.monotonic() - self._began), 0)
+
     def run(self, is_first: bool) -> None:
         """Run steps until the stop."""
         weights: dict[Callable[[Connection], None], float] = {**self._weights, **(self._rare_weights if is_first else {})}
-        while not self.stop.wait(max((self._cpu_s() - self._began_cpu_s) / self._share - (time.monotonic() - self._began), 0)):
+        while self._node.is_running and not self.stop.wait(self._pause_s()):
             [step] = self._chance.choices(list(weights), list(weights.values()))
             try:
                 with contextlib.closing(psycopg.connect(self._url, autocommit=True, prepare_threshold=None)) as connection:

@@ -70,7 +70,7 @@ def _column_cache_sizes(parts: NodeParts) -> Counter[str]:
     for key, cached in context.column_cache._values._entries.items():
         match key:
             case Segment():
-                name = "merged" if context.column_cache.is_current(key) else "old merged"
+                name = "merged" if key.last_write <= cached.value.as_of else "old merged"
             case (bytes(), int(), int(), _):
                 name = "blocks" if key[:3] in live else "old blocks"
             case ((bytes(), int(), int()) as identity, _):
