@@ -73,7 +73,10 @@ def test_hashes_are_computed_off_the_event_loop(connection: Connection, statemen
     [
         ("gen_salt('bf', 17)", "54000"),
         (f"crypt('', {SALT.replace('04', '17')})", "54000"),
-        ("crypt('', 'ab')", "0A000"),
+        ("crypt('', '_zzzzsalt')", "54000"),
+        ("crypt('', '$6$rounds=999999999$a')", "54000"),
+        ("crypt(repeat('a', 5000), '$5$a')", "54000"),
+        (f"crypt('é', {SALT.replace('2a', '2x')})", "0A000"),
     ],
 )
 def test_high_costs_and_absent_algorithms_are_refused(connection: Connection, call: str, sqlstate: str) -> None:
