@@ -62,7 +62,10 @@ def has_guard(condition: Scalar) -> bool:
 
 
 def has_guarded_query(query: Query) -> bool:
-    """Tell whether a query has a sub-query that PostgreSQL may leave out for some rows: behind a guard, beyond a LIMIT, or in an ON."""
+    """Tell whether a query has a sub-query that PostgreSQL may leave out for some rows: behind a guard, beyond a LIMIT, or in an ON.
+
+    It also leaves out the value that ANY or ALL compares, if their query has no rows.
+    """
     holders = [node for node in relations_in(query) if node.sub_queries]
     if holders and any(select.limit for select in find_relations(query, Select)):
         return True
@@ -72,6 +75,8 @@ def has_guarded_query(query: Query) -> bool:
 
 
 def _is_lazy(node: Scalar) -> bool:
+    if isinstance(node, Quantified):
+        return not is_harmless(node.operands[0])
     return isinstance(node, Case | Coalesce | And | Or) or (isinstance(node, AggregateCall) and node.condition is not None)
 
 

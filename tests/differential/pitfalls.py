@@ -137,6 +137,11 @@ _GUARDED = (
     *("(CASE WHEN {g} THEN {f} END > 1)", "(CASE WHEN NOT ({g}) THEN false ELSE {f} > 1 END)"),
     "(coalesce(CASE WHEN NOT ({g}) THEN 0 END, {f}) > coalesce(CASE WHEN NOT ({g}) OR id < 9 THEN 1 END, {f} - 1))",
 )
+_COMPARED_WITH_NOTHING = (
+    *("({f} NOT IN (SELECT w FROM pairs WHERE w <> w))", "({f} > ALL (SELECT w FROM pairs WHERE who > k + 1000))"),
+    *("(NOT {f} < ANY (SELECT w FROM pairs LIMIT 0))", "(({f}, 1) NOT IN (SELECT w, who FROM pairs WHERE w <> w))"),
+)
+"""A query without rows guards the value that is compared with them."""
 _GUARDED_IN = (
     "SELECT id, {} AS v FROM thirds",
     "SELECT count(*) FILTER (WHERE {}) AS v FROM thirds",
@@ -153,7 +158,8 @@ def guards(rng: random.Random) -> str:
     guard, failing = rng.choice(_GUARDS), rng.choice(_FAILING)
     if rng.random() < 0.1:
         return f"SELECT sum({failing}) FILTER (WHERE {guard}) AS v FROM thirds"
-    return rng.choice(_GUARDED_IN).format(rng.choice(_GUARDED).format(g=guard, f=failing))
+    forms = _COMPARED_WITH_NOTHING if rng.random() < 0.15 else _GUARDED
+    return rng.choice(_GUARDED_IN).format(rng.choice(forms).format(g=guard, f=failing))
 
 
 _SPELLED_IN = (

@@ -111,9 +111,8 @@ class AwaitingWriter(ScalarWriter):
         if is_immediate(node):
             return self._immediate(node)
         if isinstance(node, PlannedQuery):
-            compared = list(map(self.write, node.operands))
             result = self._once(node.origin, partial(self._subplan, node.subplan))
-            return self.source.assign(f"{result}({compared[0]})") if compared else result
+            return self._tested(node, result) if node.operands else result
         if isinstance(node, Call) and is_awaited(node):
             return self._once(node.origin, partial(self._awaited_call, node))
         if isinstance(node, And | Or | Case | Coalesce | Let):
@@ -127,6 +126,13 @@ class AwaitingWriter(ScalarWriter):
         term = self._immediate(node.with_operands(operands))
         self.rows.pop()
         return term
+
+    def _tested(self, node: PlannedQuery, test: str) -> str:
+        """Write ANY or ALL.  As in PostgreSQL, the compared value is not evaluated if the query has no rows, and so no test."""
+        result = self.source.assign(repr(node.subplan.kind is SubQueryKind.ALL))
+        with self.source.block(f"if {test} is not None"):
+            self.source.line(f"{result} = {test}({self.write(node.operands[0])})")
+        return result
 
     def _immediate(self, node: Scalar) -> str:
         """Write a scalar that waits only for a thread, if its values are long."""
@@ -258,20 +264,22 @@ def _only_value(rows: Sequence[Row]) -> Any:
     return rows[0][0] if rows else None
 
 
-def _quantified(comparison: Scalar, *, decisive: bool) -> Callable[[Sequence[Row]], Callable[[Any], bool | None]]:
-    """Compile ANY, which one true comparison decides, or ALL, which a false one decides."""
+def _quantified(comparison: Scalar, *, decisive: bool) -> Callable[[Sequence[Row]], Callable[[Any], bool | None] | None]:
+    """Compile ANY, which one true comparison decides, or ALL, which a false one decides.  Without rows there is no test."""
     compare = compile_scalar(comparison, {"left": 0, "right": 1})
     key = pair_key(comparison) or (lambda value: value)
     is_hashed = comparator_of(comparison) is (Comparator.EQ if decisive else Comparator.NE)
 
-    def bind_test(rows: Sequence[Row]) -> Callable[[Any], bool | None]:
+    def bind_test(rows: Sequence[Row]) -> Callable[[Any], bool | None] | None:
+        if not rows:
+            return None
         items = [row[0] for row in rows if row[0] is not None]
         otherwise = None if len(items) < len(rows) else not decisive
         known = set(map(key, items)) if is_hashed else ()
 
         def test(value: Any) -> bool | None:
             if value is None:
-                return None if rows else not decisive
+                return None
             is_decided = key(value) in known if is_hashed else any(compare((value, item), ()) is decisive for item in items)
             return decisive if is_decided else otherwise
 
