@@ -87,7 +87,7 @@ async def drop_constraint(action: DropConstraint, alteration: Alteration) -> Non
         message = f"cannot drop constraint {name} on table {table.name} because {trigger} requires it"
         raise DependentObjectsError(message, hint=f"You can drop {trigger} instead.")
     elif (alteration.names_not_null or not action.if_exists) and (found := named_not_null(name, alteration)) is not None:
-        drop_not_null(found.column, alteration)
+        drop_not_null(found.column, alteration, ObjectNotInStateError)
     elif action.if_exists:
         alteration.notices.append(Notice(f'constraint "{name}" of relation "{table.name}" does not exist, skipping'))
     else:

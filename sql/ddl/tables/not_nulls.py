@@ -20,7 +20,7 @@ from dsdb.sql.catalog.not_nulls import (
     with_not_null,
 )
 from dsdb.sql.ddl.tables.alteration import Alteration
-from dsdb.sql.errors import InvalidTableDefinitionError, ObjectNotInStateError, SqlSyntaxError
+from dsdb.sql.errors import InvalidTableDefinitionError, ObjectNotInStateError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.schema.alter_actions import AlterAction, SetNotNull
 
 
@@ -34,7 +34,7 @@ def set_not_null(action: SetNotNull, alteration: Alteration) -> None:
     """Let a column have NULL or not."""
     column = alteration.column(action.column)
     if not action.is_required:
-        drop_not_null(column, alteration)
+        drop_not_null(column, alteration, SqlSyntaxError)
         return
     if not column.is_required:
         alteration.table = with_not_null(alteration.table, column.name, name=action.name, is_no_inherit=action.is_no_inherit)
@@ -63,11 +63,13 @@ def require(name: str, alteration: Alteration, *, is_valid: bool) -> None:
     alteration.replace_column(alteration.column(name), nullable=not is_valid)
 
 
-def drop_not_null(column: ColumnDescriptor, alteration: Alteration) -> None:
-    """Let a column have NULL.  Raises SqlErrors if something needs the constraint."""
-    table = alteration.table
-    if column.identity is not None and column.identity.always:
-        raise SqlSyntaxError(f'column "{column.name}" of relation "{table.name}" is an identity column')
+def drop_not_null(column: ColumnDescriptor, alteration: Alteration, identity_error: type[SqlError]) -> None:
+    """Let a column have NULL.  Raises SqlErrors if something needs the constraint: `identity_error` if that is its identity."""
+    table, identity = alteration.table, column.identity
+    # Released versions stored SERIAL as an identity BY DEFAULT, so a session as 15 may let such a column have NULL.
+    if identity is not None and (identity.always or (alteration.names_not_null and not identity.is_default)):
+        hint = "Use ALTER COLUMN ... DROP IDENTITY first."
+        raise identity_error(f'column "{column.name}" of relation "{table.name}" is an identity column', hint=hint)
     if _is_in_key(column, table):
         raise InvalidTableDefinitionError(f'column "{column.name}" is in a primary key')
     if column.is_required and (alteration.names_not_null or column.nullable):
