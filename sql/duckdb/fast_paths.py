@@ -187,8 +187,10 @@ def _parsed_time(function: str, result: str, text: Operand, pattern: Operand) ->
     return once(lambda name: f"invoke(lambda s, t: {parsed}, {name}, try_strptime({name}, {form}))", text)
 
 
-def _integer_to_char(value: Operand, pattern: Operand) -> str:
-    """Print to_char of an integer as that of a DECIMAL, which computes whole columns."""
+def _integer_to_char(value: Operand, pattern: Operand) -> str | None:
+    """Print to_char of an integer as that of a DECIMAL, which computes whole columns.  An INT rounds its scientific form otherwise."""
+    if value.type.base == INT and "eeee" in (literal_of(pattern) or "eeee").lower():
+        return None
     text = of_fixed(f"CAST({value} AS VARCHAR)", value, 0)
     return duckdb_to_char(text, pattern) or f'"py plain to_char(numeric,text)"({text}, {pattern})'
 
@@ -303,6 +305,7 @@ FAST_PATHS: Mapping[str, FastPath] = {
     **{key: partial(once, partial(_simple_case, key)) for key in _SIMPLE_CASES},
     "replace(text,text,text)": _replaced,
     "format(text,text...)": _formatted,
+    "NEWER_FORMAT(text,text...)": _formatted,
     "string_to_array(text,text)": _split,
     "array_to_string(anyarray,text)": _joined,
     "substring(text,text)": partial(_extracted, is_array=False),

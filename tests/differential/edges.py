@@ -56,10 +56,6 @@ if IS_NEWER:
         (r"PostgreSQL: cast jsonb to .*: 22023 for value", "a cast of JSON's null is an error, as in version 15"),
         (r"PostgreSQL: make_interval.*: 22008 for 22003", "both refuse so many seconds"),
         (r"PostgreSQL: unicode_version", "stored keys depend on Unicode 14"),
-        (
-            r"PostgreSQL: date_(add|subtract).*: 22023 for (value|22008)",
-            "PostgreSQL takes almost any text with a digit for a POSIX time zone",
-        ),
     )
 
 

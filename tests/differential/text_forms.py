@@ -124,7 +124,6 @@ CALLS = {
 }
 """Calls that read a text, with samples of it."""
 KNOWN: tuple[Known, ...] = (
-    Known("TIME ZONE|TimeZone|make_timestamptz", "", "dsdb", "PostgreSQL takes any characters for the name of a zone in POSIX's form"),
     Known("ltxtquery", "[^\0-\x7f]", "dsdb", "PostgreSQL drops the rest from a character beyond ASCII that is no letter"),
     Known("ltxtquery", "[\t\n\r]|[^\0-\x7f]", "PostgreSQL", "after a word, it takes no other blank than the space"),
     Known(r"box\[", "", "PostgreSQL", "commas may separate boxes that are in quotes"),

@@ -35,7 +35,7 @@ from dsdb.sql.bind.scalars.collations import common_collation, current_locale, h
 from dsdb.sql.bind.scalars.database_order import database_order, in_database_order
 from dsdb.sql.bind.scalars.meant_types import as_meant
 from dsdb.sql.bind.scalars.row_values import has_json
-from dsdb.sql.bind.scalars.session_formats import call_in_zone
+from dsdb.sql.bind.scalars.session_formats import call_in_zone, zone_of_to_char
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
@@ -233,7 +233,7 @@ def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> S
         fitted = in_collation(collation, fitted)
     if name in _ORDERING and common is not None and named(collation) is None and (order := database_order()) is not None:
         fitted, common, collation = in_database_order(fitted, arguments), with_default_order(common, order), order
-    zone = session_zone()
+    zone = zone_of_to_char() if name == "to_char" else session_zone()
     if zone is not None and (zoned := call_in_zone(overload.key, fitted, zone, lambda name, nodes: make_call(name, nodes, position))):
         return zoned
     if overload.reads_catalog:

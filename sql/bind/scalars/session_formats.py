@@ -104,6 +104,12 @@ def zone_field(field: str, moment: Scalar, make: MakeCall) -> Scalar:
     return make("ZONE_FIELD", [constant(field, TEXT), _name(current_formats().zone), moment])
 
 
+def zone_of_to_char() -> TimeZone | None:
+    """Return the session's zone, unless it is UTC by that name.  to_char() can also print another name, such as GMT."""
+    zone = current_formats().zone
+    return None if zone.name == "UTC" else zone
+
+
 def call_in_zone(key: str, arguments: Sequence[Scalar], zone: TimeZone, make: MakeCall) -> Scalar | None:
     """Return the call of an overload in the zone; None if it does not depend on it."""
     name = key.split("(")[0]
@@ -114,7 +120,7 @@ def call_in_zone(key: str, arguments: Sequence[Scalar], zone: TimeZone, make: Ma
             return make("CHAR_IN_ZONE", [_name(zone), *arguments])
         case "make_timestamptz(int4,int4,int4,int4,int4,float8)":
             return make(name, [*arguments, _name(zone)])
-        case "age(timestamptz,timestamptz)" | "to_char(timestamptz,text)":
+        case "age(timestamptz,timestamptz)" | "to_char(timestamptz,text)" if not zone.is_utc:
             return make(name, [to_local(node, zone) if node.type.definition.is_utc else node for node in arguments])
         case "to_timestamp(text,text)":
             return make("TIMESTAMP_IN_ZONE", [*arguments, _name(zone)])

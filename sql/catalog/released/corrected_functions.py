@@ -43,6 +43,12 @@ _ROW_BETWEEN = deferrable_pattern(r"\)\s*(?:NOT\s+)?BETWEEN\s*(?:A?SYMMETRIC\s*)
 _BUCKET = deferrable_pattern("width_bucket", re.IGNORECASE)
 """bc673a44 put some values at the edge of a bucket into its neighbour."""
 _FORMAT_OF_ROW_BETWEEN = 6
+_QUOTING = deferrable_pattern(r"(?i:quote_ident)|%[-*$0-9]*I")
+"""75e770a5 quoted some names that need no quotes."""
+_TO_CHAR = deferrable_pattern("to_char", re.IGNORECASE)
+_DATE_FORMAT = deferrable_pattern(r"'(?:YYYY|MM|DD|HH24|MI|SS|[-/:. T])+'", re.IGNORECASE)
+"""75e770a5 gave other results for some formats of numbers and intervals, but not for these."""
+_FORMAT_OF_TO_CHAR = 7
 
 
 def _texts(index: IndexDescriptor) -> list[str]:
@@ -82,6 +88,8 @@ def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodi
 
 def _format_of_correction(table: TableDescriptor, index: IndexDescriptor, bodies: list[str]) -> int:
     """Return the last format in which results that an index needs were corrected; 0 if there is none."""
+    if any(_QUOTING.search(text) or len(_TO_CHAR.findall(text)) > len(_DATE_FORMAT.findall(text)) for text in [*_texts(index), *bodies]):
+        return _FORMAT_OF_TO_CHAR
     if any(_ROW_BETWEEN.search(text) or _BUCKET.search(text) for text in [*_texts(index), *bodies]):
         return _FORMAT_OF_ROW_BETWEEN
     return _FORMAT_OF_PATTERNS if _has_corrected_patterns(table, index, bodies) else 0

@@ -6,11 +6,13 @@ Like PostgreSQL, `_written` goes through the patterns of a format and counts the
 The locale is C: D is a point, G a comma, and L a blank.
 """
 
+import array
+import math
 import re
 from collections.abc import Callable
-from decimal import ROUND_HALF_UP, Decimal
+from decimal import ROUND_HALF_EVEN, ROUND_HALF_UP, Decimal
 from functools import lru_cache, partial
-from itertools import product
+from itertools import product, takewhile
 
 import msgspec
 import pyarrow as pa
@@ -32,6 +34,7 @@ _TOKEN = deferrable_pattern(
     re.DOTALL,
 )
 _PLACES = frozenset("90.D")
+_NOT_SCIENTIFIC = frozenset({"S", "MI", "PL", "SG", "PR", "RN", "V"})
 _ROMAN = tuple(
     zip((1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1), ("M", "CM", "D", "CD", "C", "XC", "L", "XL", "X", "IX", "V", "IV", "I"))
 )
@@ -85,17 +88,17 @@ def _parsed(pattern: str) -> _Format:
         words.append(word)
         found.pieces.append((match["word"] if word in ("TH", "RN") else word, ""))
     found.signs = frozenset(words) - _PLACES
-    if "EEEE" in words and found.signs - {"EEEE", "FM"}:
+    if "EEEE" in words and found.signs & _NOT_SCIENTIFIC:
         raise SqlSyntaxError(
             '"EEEE" is incompatible with other formats', detail='"EEEE" may only be used together with digit and decimal point patterns.'
         )
-    if found.sign_place == found.whole:
+    if found.sign_place == found.whole + found.shift:
         found.sign_place = None
     return found
 
 
 def _count_place(found: _Format, word: str, is_shifted: bool) -> None:
-    if is_shifted:
+    if is_shifted and word == "9":  # as in PostgreSQL, a 0 after V is only a further place
         found.shift += 1
         return
     if word == "0":
@@ -133,7 +136,9 @@ def _written(found: _Format, digits: str, *, is_negative: bool) -> str:
             output.append("0" if has_digit else "" if is_bare else " ")
         elif at == 0 and hides_zero:
             output.append(" " if not is_bare else "0" if last is not None and digits[last] == "." else "")
-        elif at < len(digits) and (last is None or at <= last or word == "0"):
+        elif last is None or at <= last or word == "0":
+            if at >= len(digits):
+                break  # PostgreSQL copies the end of its string of digits, which ends the result
             has_digit = digits[at] != "."
             output.append(digits[at])
         place += 1
@@ -159,7 +164,7 @@ def _signs(found: _Format, is_negative: bool) -> tuple[str, str]:
         return (sign, "") if found.sign_place is not None else ("", sign)
     if "PR" in signs:
         return ("<", ">") if is_negative else ("", "") if is_bare else (" ", " ")
-    return ("-" if is_negative else "" if is_bare and "PL" not in signs else " "), ""
+    return ("-" if is_negative else "" if is_bare else " "), ""
 
 
 def _other(word: str, digits: str, found: _Format, *, is_negative: bool, has_digit: bool) -> str:
@@ -182,23 +187,45 @@ def _other(word: str, digits: str, found: _Format, *, is_negative: bool, has_dig
     return ""
 
 
-def _number_to_char(value: Decimal, pattern: str, decimals_max: int | None = None) -> str:
-    """Format a number.  decimals_max: the digits after the point that the value has at most.  Raises SqlSyntaxError."""
+def _number_to_char(value: Decimal, pattern: str) -> str:
+    """Format a number.  Raises SqlSyntaxError."""
     check_length(len(pattern))
     found = _parsed(pattern)
     if "RN" in found.signs:
-        return _roman(value, found)
+        return _with_roman(found, value)
     if "EEEE" in found.signs:
         return _scientific(value, found)
-    if not value.is_finite():
-        shown = "NaN" if value.is_nan() else "Infinity"
-    else:
-        places = found.decimals if decimals_max is None else min(found.decimals, decimals_max)
-        if value.adjusted() + found.shift + places >= EXACT.prec - 1:
+    if value.is_finite():
+        if value.adjusted() + found.shift + found.decimals >= EXACT.prec - 1:
             raise NumericOutOfRangeError("value overflows numeric format")
-        value = EXACT.scaleb(value, found.shift).quantize(Decimal((0, (1,), -places)), ROUND_HALF_UP, EXACT)
-        shown = f"{abs(value):f}"
-    return _fitted(found, shown, value.is_signed() and value != 0)
+        value = EXACT.scaleb(value, found.shift).quantize(Decimal((0, (1,), -found.decimals)), ROUND_HALF_UP, EXACT)
+    return _fitted(found, f"{value.copy_abs():f}", value.is_signed() and value != 0)
+
+
+def _float_to_char(digits_max: int, narrowed: Callable[[float], float], value: float, pattern: str) -> str:
+    """Format a float as C's printf rounds it, which keeps the sign of a zero.  narrowed: rounds a result to the float's type."""
+    check_length(len(pattern))
+    found = _parsed(pattern)
+    if "RN" in found.signs:
+        return _with_roman(found, Decimal(value).to_integral_value(ROUND_HALF_EVEN))
+    if "EEEE" in found.signs:
+        return f"{value: .{found.decimals}e}" if math.isfinite(value) else _scientific(Decimal(value), found)
+    if found.shift:
+        value = narrowed(value * narrowed(float(f"1e{found.shift}")))
+    whole = f"{abs(value):.0f}" if math.isfinite(value) else str(abs(Decimal(value)))
+    found = msgspec.structs.replace(found, decimals=min(found.decimals, max(digits_max - len(whole), 0)))
+    digits = f"{abs(value):.{found.decimals}f}" if math.isfinite(value) else whole
+    return _fitted(found, digits, not math.isnan(value) and math.copysign(1, value) < 0)
+
+
+def _as_real(value: float) -> float:
+    return array.array("f", [value])[0]
+
+
+def _int4_to_char(value: int, pattern: str) -> str:
+    """Format an INT.  Its scientific form is that of a float."""
+    check_length(len(pattern))
+    return _float_to_char(15, float, value, pattern) if "EEEE" in _parsed(pattern).signs else _number_to_char(Decimal(value), pattern)
 
 
 def _fitted(found: _Format, digits: str, is_negative: bool) -> str:
@@ -259,15 +286,6 @@ def _layout(pattern: str, digits: str, is_negative: bool) -> str:
     return _fitted(_parsed(pattern), digits, is_negative)
 
 
-def _float_to_char(digits: int) -> Callable[[float, str], str]:
-    """Return the function for floats, of which it shows this many digits at most."""
-
-    def to_char(value: float, pattern: str) -> str:
-        return _number_to_char(Decimal(value), pattern, max(digits - len(f"{abs(value):.0f}"), 0))
-
-    return to_char
-
-
 def _scientific(value: Decimal, found: _Format) -> str:
     if not value.is_finite():
         return f" {'#' * found.whole}.{'#' * (found.decimals + 4)}"
@@ -276,16 +294,22 @@ def _scientific(value: Decimal, found: _Format) -> str:
     return f"{'' if value.is_signed() else ' '}{mantissa:f}e{exponent:+03d}"
 
 
-def _roman(value: Decimal, found: _Format) -> str:
-    number = int(value.to_integral_value(ROUND_HALF_UP)) if value.is_finite() else 0
-    if not 0 < number <= _ROMAN_MAX:
+def _with_roman(found: _Format, value: Decimal) -> str:
+    """Write a format that has RN.  It has no digits and no sign."""
+    numeral, blank = _roman(value), "" if "FM" in found.signs else " "
+    texts = {"RN": numeral.rjust(_ROMAN_WIDTH * len(blank)), "L": " ", **dict.fromkeys((",", "G", "MI", "PL"), blank)}
+    texts["rn"] = texts["RN"].lower()
+    return "".join([text or texts.get(word, "") for word, text in takewhile(lambda piece: piece[0] != "SG", found.pieces)])
+
+
+def _roman(value: Decimal) -> str:
+    if not value.is_finite() or not 0 < (number := value.to_integral_value(ROUND_HALF_UP)) <= _ROMAN_MAX:
         return "#" * _ROMAN_WIDTH
-    text = ""
+    text, rest = "", int(number)
     for worth, letters in _ROMAN:
-        text += letters * (number // worth)
-        number %= worth
-    text = text.lower() if ("rn", "") in found.pieces else text
-    return text if "FM" in found.signs else text.rjust(_ROMAN_WIDTH)
+        text += letters * (rest // worth)
+        rest %= worth
+    return text
 
 
 _ROMAN_WIDTH = 15
@@ -383,22 +407,17 @@ def _from_roman(text: str, pattern: str) -> Decimal:
     for worth, letters in _ROMAN:
         while rest.startswith(letters):
             number, rest = number + worth, rest.removeprefix(letters)
-    if _roman(number, _parsed("FMRN")) != numeral:
+    if _roman(number) != numeral:
         raise InvalidTextError("invalid Roman numeral")
     return number
 
 
 def _define_all() -> None:
     define("to_char(numeric, text) -> text", evaluate=_number_to_char, on_columns=_column_to_char, since=2)
-    for code, digits in (("float8", 15), ("float4", 6)):
-        define(f"to_char({code}, text) -> text", duckdb="{udf}", evaluate=_float_to_char(digits), since=2)
-    for code in ("int4", "int8"):
-        define(
-            f"to_char({code}, text) -> text",
-            duckdb="{udf}",
-            evaluate=lambda value, pattern: _number_to_char(Decimal(value), pattern),
-            since=2,
-        )
+    define("to_char(float8, text) -> text", duckdb="{udf}", evaluate=partial(_float_to_char, 15, float), since=2)
+    define("to_char(float4, text) -> text", duckdb="{udf}", evaluate=partial(_float_to_char, 6, _as_real), since=2)
+    define("to_char(int4, text) -> text", duckdb="{udf}", evaluate=_int4_to_char, since=2)
+    define("to_char(int8, text) -> text", duckdb="{udf}", evaluate=lambda value, pattern: _number_to_char(Decimal(value), pattern), since=2)
     define("to_number(text, text) -> numeric", evaluate=_number_from_text, result_rule=decimals.plain_type, since=2)
 
 

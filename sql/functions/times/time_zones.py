@@ -97,7 +97,7 @@ def offset_field(field: str, offset: int) -> int:
     return sign * (seconds // 3600 if field == "timezone_hour" else seconds // 60 % 60)
 
 
-def _char_in_zone(zone: str, moment: int, pattern: str) -> str:
+def _char_in_zone(zone: str, moment: int, pattern: str) -> str | None:
     """Format a TIMESTAMPTZ by to_char's patterns in a time zone."""
     rules = time_zone(zone)
     offset = rules.offset_at(moment)

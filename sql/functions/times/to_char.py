@@ -7,7 +7,6 @@ has an implementation as DuckDB SQL over a TIMESTAMP {0}, and one in Python over
 DuckDB calls Python for formats that are not constant or have rare words.
 """
 
-import math
 import re
 from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
@@ -17,6 +16,8 @@ from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidDatetimeError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.times.interval_words import INTERVAL_WORDS, interval_fields
+from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of, once
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ
@@ -149,30 +150,30 @@ _NO_ZONE, _IN_UTC = ShownZone("", 0), ShownZone("UTC", 0)
 
 
 class _Zone(NamedTuple):
-    """A word that prints something of the time zone."""
+    """A word that prints something of the time zone.  value: its text for (zone, whether it is padded)."""
 
-    value: Callable[[ShownZone], str]
+    value: Callable[[ShownZone, bool], str]
 
 
-def _zone_hours(zone: ShownZone) -> str:
-    return f"{'-' if zone.offset < 0 else '+'}{abs(zone.offset) // HOUR_MICROSECONDS:02d}"
+def _zone_hours(zone: ShownZone, is_filled: bool = True) -> str:
+    return f"{'-' if zone.offset < 0 else '+'}{abs(zone.offset) // HOUR_MICROSECONDS:0{2 * is_filled}d}"
 
 
 def _zone_minutes(zone: ShownZone) -> str:
     return f"{abs(zone.offset) // MINUTE_MICROSECONDS % 60:02d}"
 
 
-def _zone_offset(zone: ShownZone) -> str:
+def _zone_offset(zone: ShownZone, is_filled: bool) -> str:
     minutes = _zone_minutes(zone)
-    return _zone_hours(zone) + ("" if minutes == "00" else f":{minutes}")
+    return _zone_hours(zone, is_filled) + ("" if minutes == "00" else f":{minutes}")
 
 
 _ZONES = {
-    "TZ": _Zone(lambda zone: zone.abbreviation.upper()),
-    "tz": _Zone(lambda zone: zone.abbreviation.lower()),
+    "TZ": _Zone(lambda zone, _: zone.abbreviation),
+    "tz": _Zone(lambda zone, _: ascii_lower(zone.abbreviation)),
     **dict.fromkeys(("OF", "of"), _Zone(_zone_offset)),
-    **dict.fromkeys(("TZH", "tzh"), _Zone(_zone_hours)),
-    **dict.fromkeys(("TZM", "tzm"), _Zone(_zone_minutes)),
+    **dict.fromkeys(("TZH", "tzh"), _Zone(lambda zone, _: _zone_hours(zone))),
+    **dict.fromkeys(("TZM", "tzm"), _Zone(lambda zone, _: _zone_minutes(zone))),
 }
 
 _ROMAN_MONTHS = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
@@ -186,7 +187,7 @@ class _Rare(NamedTuple):
 
 
 def _century(year: int, _: int, is_filled: bool) -> str:
-    century = (year - 1) // 100 + 1 if year > 0 else _whole(year, 100) - 1
+    century = (year - 1) // 100 + 1 if year > 0 else -(-year // 100) - 1
     return f"{century:0{2 + (century < 0) if is_filled else 0}d}"
 
 
@@ -255,67 +256,41 @@ def shows_zone(pattern: str) -> bool:
     return any(isinstance(piece.word, _Zone) for piece in _pieces(pattern))
 
 
-def to_char(value: int, pattern: str, zone: ShownZone = _NO_ZONE) -> str:
-    """Format a timestamp, in microseconds since 1970-01-01."""
+def to_char(value: int, pattern: str, zone: ShownZone = _NO_ZONE) -> str | None:
+    """Format a timestamp, in microseconds since 1970-01-01; None for an empty format."""
     days, clock = divmod(value, DAY_MICROSECONDS)
     shown = []
     for text, word, is_filled, suffix in _pieces(pattern):
         if isinstance(word, _Number):
             text = str(word.value(days, clock)).rjust(word.width if is_filled else 0, "0")
         elif isinstance(word, _Zone):
-            text = word.value(zone)
+            text = word.value(zone, is_filled)
         elif isinstance(word, _Rare):
             text = word.value(*civil_from_days(days)[:2], is_filled)
         elif word is not None:
             text = word.case(word.value(days, clock)[: word.letters])
             text = text.ljust(_NAME_WIDTH) if is_filled and word.letters is None else text
         shown.append(_ordinal(text, suffix) if suffix else text)
-    return "".join(shown)
+    return "".join(shown) if pattern else None
 
 
-_SPANS: dict[str, Callable[[Interval], int]] = {
-    "YYYY": lambda span: _whole(span[0], 12),
-    "MM": lambda span: span[0] - _whole(span[0], 12) * 12,
-    "DD": lambda span: span[1],
-    "HH24": lambda span: _whole(span[2], HOUR_MICROSECONDS),
-    "MI": lambda span: _whole(span[2], MINUTE_MICROSECONDS) - _whole(span[2], HOUR_MICROSECONDS) * 60,
-    "SS": lambda span: _whole(span[2], SECOND_MICROSECONDS) - _whole(span[2], MINUTE_MICROSECONDS) * 60,
-    "MS": lambda span: _whole(span[2] - _whole(span[2], SECOND_MICROSECONDS) * SECOND_MICROSECONDS, 1_000),
-    "US": lambda span: span[2] - _whole(span[2], SECOND_MICROSECONDS) * SECOND_MICROSECONDS,
-}
-"""The words that have a meaning for an interval."""
-_SPANS |= {f"FF{count}": partial(lambda unit, span: _whole(_SPANS["US"](span), unit), 10 ** (6 - count)) for count in range(1, 7)}
-_SPANS |= {"Y" * count: partial(lambda end, span: int(math.fmod(_SPANS["YYYY"](span), end)), 10**count) for count in (1, 2, 3)}
-_SPANS |= dict.fromkeys(("HH12", "HH"), lambda span: int(math.fmod(_SPANS["HH24"](span), 12)) or 12)
-
-
-_WIDENED = frozenset({"YYYY", "YYY", "YY", "MM", "HH24", "HH12", "HH", "MI", "SS"})
-"""The words whose width does not include a minus sign."""
-
-
-def _whole(value: int, unit: int) -> int:
-    """Divide towards zero."""
-    return value // unit if value >= 0 else -(-value // unit)
-
-
-def _interval_to_char(span: Interval, pattern: str) -> str:
-    """Format an interval.  Raises InvalidDatetimeError for words that only times have."""
-    shown = []
+def _interval_to_char(span: Interval, pattern: str) -> str | None:
+    """Format an interval; None for an empty format.  Raises InvalidDatetimeError for words that only dates have."""
+    fields, shown = interval_fields(span), []
     for text, word, is_filled, suffix in _pieces(pattern):
-        if isinstance(word, _Number) and text in _SPANS:
-            value = _SPANS[text](span)
-            text = f"{value:0{word.width + (value < 0 and text in _WIDENED) if is_filled else 0}d}"
+        if word is not None and text in INTERVAL_WORDS:
+            text = INTERVAL_WORDS[text](fields, is_filled)
         elif isinstance(word, _Name) and text in ("AM", "PM", "A.M.", "P.M."):
             text = word.value(0, max(span[2], 0) % DAY_MICROSECONDS)
-        elif isinstance(word, _Rare) and not word.is_number:
+        elif isinstance(word, _Rare):
             # Negative months count back from December, and whole years are a December or a January.
-            years, months = _SPANS["YYYY"](span), _SPANS["MM"](span)
+            years, months = fields.years, fields.months
             text = word.value(years, months + 13 * (months < 0) or (12 if years > 0 else 1 if years else 0), is_filled)
         elif word is not None:
             hint = "Intervals are not tied to specific calendar dates."
             raise InvalidDatetimeError("invalid format specification for an interval value", hint=hint)
-        shown.append(_ordinal(text, suffix) if suffix else text)
-    return "".join(shown)
+        shown.append(_ordinal(text, suffix) if suffix and text else text)
+    return "".join(shown) if pattern else None
 
 
 def _finite_to_char(zone: ShownZone, value: int, pattern: str) -> str | None:
@@ -332,7 +307,7 @@ def _duckdb(call: PrintedCall) -> str:
     value, pattern = call.operands
     zone = _IN_UTC if call.types[0].definition.is_utc else _NO_ZONE
     pieces = None if (literal := literal_of(pattern)) is None else _pieces(literal)
-    if pieces is None or any(isinstance(piece.word, _Rare) or piece.suffix for piece in pieces):
+    if not literal or pieces is None or any(isinstance(piece.word, _Rare) or piece.suffix for piece in pieces):
         return f"{_UDFS[zone]}({value}, {pattern})"
     return once(partial(_duckdb_pieces, pieces, zone), f"utc_timestamp({value})" if call.types[0].definition.is_utc else value)
 
@@ -359,7 +334,7 @@ def _duckdb_words(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
             number = f"CAST({word.duckdb.format(value)} AS BIGINT)"
             shown.append(f"format('{{:0{word.width}d}}', {number})" if is_filled else f"CAST({number} AS VARCHAR)")
         elif isinstance(word, _Zone):
-            shown.append(f"'{word.value(zone)}'")
+            shown.append(f"'{word.value(zone, is_filled)}'")
         elif isinstance(word, _Name):
             name = word.duckdb.format(value)
             name = word.duckdb_case.format(name if word.letters is None else f"left({name}, {word.letters})")
@@ -371,4 +346,4 @@ def _duckdb_words(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
 
 define("to_char(timestamp, text) -> text", duckdb=_duckdb, evaluate=to_char)
 define("to_char(timestamptz, text) -> text", duckdb=_duckdb, evaluate=lambda value, pattern: to_char(value, pattern, _IN_UTC))
-define("to_char(interval, text) -> text", duckdb="{udf}", evaluate=_interval_to_char, since=2)
+define("to_char(interval, text) -> text", duckdb="{udf}", evaluate=_interval_to_char, can_be_null=True, since=2)

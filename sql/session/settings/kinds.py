@@ -155,16 +155,17 @@ def _self_grant(text: str) -> str | None:
     return text if not text or {word.strip(" ").lower() for word in text.split(",")} <= {"set", "inherit"} else None
 
 
+_HOURS = re.compile(r"\s*[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?", re.ASCII)
+
+
 def _zone_name(text: str) -> str | None:
     """Return the name of the time zone that SET TIME ZONE takes: hours east of Greenwich, or a name."""
-    try:
-        hours = float(text.encode())  # a text could have the digits of other scripts
-    except ValueError:
+    if _HOURS.fullmatch(text) is None:
         found = named_zone(text)
     else:
-        if not abs(hours) < ZONE_HOURS_END:
+        if not abs(hours := float(text)) < ZONE_HOURS_END:
             raise InvalidParameterError(f'invalid value for parameter "timezone": "{text}"', detail="UTC timezone offset is out of range.")
-        found = fixed_zone(round(hours * 3600) * SECOND_MICROSECONDS)
+        found = fixed_zone(int(hours * 3600) * SECOND_MICROSECONDS)
     return None if found is None else found.name
 
 

@@ -2,7 +2,7 @@
 
     'Europe/Berlin'   from the system's time zone database, in any case
     'EST', 'MSK'      abbreviations: a fixed offset, or the one that the abbreviation had at the time
-    'GMT+3', '+3'     POSIX's form, in which west of Greenwich is positive; with summer time 'CST6CDT,M4.1.0,M10.5.0'
+    'GMT+3', '+3'     POSIX's form, in which west of Greenwich is positive; with summer time 'CST6CDT,M4.1.0,M10.5.0' (`posix_zones`)
 
 Invariants:
 - A local time that a change of clocks skips, or repeats, counts with the smaller offset, as in Postgres.
@@ -12,22 +12,19 @@ Not here: the session's time zone (`dsdb.sql.functions.formats`).
 
 import bisect
 import datetime
-import io
-import re
-import struct
 import zoneinfo
 from functools import lru_cache
 
-from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.text.characters import ascii_lower
+from dsdb.sql.text.characters import ascii_lower, ascii_upper
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
-    MINUTE_MICROSECONDS,
     SECOND_MICROSECONDS,
     check_timestamp,
+    civil_from_days,
     is_infinite_timestamp,
 )
+from dsdb.sql.types.times.posix_zones import LocalTime, SummerRules, changes_around, read_zone
 from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED
 from dsdb.storage.datum import DAY_MICROSECONDS
 
@@ -37,17 +34,6 @@ _MICROSECOND = datetime.timedelta(microseconds=1)
 _EPOCH = datetime.datetime(1970, 1, 1)
 _FIRST, _LAST = -62_000_000_000 * SECOND_MICROSECONDS, 253_000_000_000 * SECOND_MICROSECONDS
 """The times between which `datetime` can compute, with some days to spare."""
-_POSIX = deferrable_pattern(r"(?:<([a-z0-9:+-]*)>|([a-z]*))([+-]?)(\d{1,3})(?::(\d\d))?(?::(\d\d))?", re.IGNORECASE | re.ASCII)
-_HOURS_MAX = 167
-_POSIX_SUMMER = deferrable_pattern(
-    r"([a-z]{3,8}|<[a-z0-9+-]{3,8}>)[+-]?\d\d?(?::\d\d){0,2}([a-z]{3,8}|<[a-z0-9+-]{3,8}>)(?:[+-]?\d\d?(?::\d\d){0,2})?"
-    r"(?P<changes>(?:,[mj]?[\d.]{1,7}(?:/[\d:+-]{1,10})?){2})?",
-    re.IGNORECASE | re.ASCII,
-)
-_USUAL_CHANGES = ",M3.2.0,M11.1.0"
-"""When summer time begins and ends if a zone in POSIX's form does not say it."""
-_EMPTY_ZONE_FILE = (b"TZif3" + bytes(15) + struct.pack(">6l", 0, 0, 0, 0, 1, 4) + bytes(6) + b"UTC\0") * 2
-"""A file of the time zone database without transitions [RFC 8536].  Rules in POSIX's form follow it."""
 _HISTORY = range(-70 * 365 * DAY_MICROSECONDS, 70 * 365 * DAY_MICROSECONDS, 30 * DAY_MICROSECONDS)
 """The moments at which the meaning of an abbreviation is looked up: each month from 1900 to 2040."""
 
@@ -55,17 +41,18 @@ _HISTORY = range(-70 * 365 * DAY_MICROSECONDS, 70 * 365 * DAY_MICROSECONDS, 30 *
 class TimeZone:
     """A time zone.  name: as SHOW prints it; rules: its offsets, or `offset` in microseconds if they never change."""
 
-    __slots__ = ("_offset", "_rules", "name")
+    __slots__ = ("_abbreviation", "_offset", "_rules", "name")
 
-    def __init__(self, name: str, *, offset: int = 0, rules: zoneinfo.ZoneInfo | None = None) -> None:
+    def __init__(self, name: str, *, offset: int = 0, abbreviation: str | None = None, rules: zoneinfo.ZoneInfo | None = None) -> None:
         self.name = name
+        self._abbreviation = name if abbreviation is None else abbreviation
         self._offset = offset
         self._rules = rules
 
     @property
     def is_utc(self) -> bool:
         """Whether local time is UTC."""
-        return self._rules is None and not self._offset
+        return self.is_fixed and not self._offset
 
     @property
     def is_fixed(self) -> bool:
@@ -92,7 +79,7 @@ class TimeZone:
     def abbreviation_at(self, moment: int) -> str:
         """Return the zone's abbreviation at a time in UTC, such as CEST."""
         if self._rules is None:
-            return self.name[1:].partition(">")[0] if self.name.startswith("<") else self.name.rstrip("+-:0123456789")
+            return self._abbreviation
         return self._rules.fromutc(_calendar_time(moment).replace(tzinfo=self._rules)).tzname() or ""
 
     def to_local(self, moment: int) -> int:
@@ -138,6 +125,45 @@ class _AbbreviatedZone(TimeZone):
         return check_timestamp(local - self.offset_at(moment)) if self._meanings and not is_infinite_timestamp(local) else moment
 
 
+class _SummerZone(TimeZone):
+    """A zone in POSIX's form that has summer time."""
+
+    __slots__ = ("_summer_rules",)
+
+    def __init__(self, name: str, rules: SummerRules) -> None:
+        super().__init__(name)
+        self._summer_rules = rules
+
+    @property
+    def is_fixed(self) -> bool:
+        """False."""
+        return False
+
+    def offset_at(self, moment: int) -> int:
+        """Return the offset east of Greenwich at a time in UTC."""
+        return self._local_time_at(moment).offset
+
+    def abbreviation_at(self, moment: int) -> str:
+        """Return the name of standard time or of summer time."""
+        return self._local_time_at(moment).abbreviation
+
+    def to_utc(self, local: int) -> int:
+        """Convert local time to UTC.  Like Postgres, look only at the first change since the day before.  Raises DatetimeOverflowError."""
+        if is_infinite_timestamp(local):
+            return local
+        offset = before = self.offset_at(day_before := local - DAY_MICROSECONDS)
+        for at, after in [change for change in self._changes(day_before) if change[0] > day_before][:1]:
+            are_past = {local - before >= at, local - after.offset >= at}
+            offset = min(before, after.offset) if len(are_past) == 2 else after.offset if True in are_past else before
+        return check_timestamp(local - offset)
+
+    def _changes(self, moment: int) -> tuple[tuple[int, LocalTime], ...]:
+        return changes_around(self._summer_rules, civil_from_days(moment // DAY_MICROSECONDS)[0])
+
+    def _local_time_at(self, moment: int) -> LocalTime:
+        return next((after for at, after in reversed(self._changes(moment)) if at <= moment), self._summer_rules.summer)
+
+
 def _calendar_time(microseconds: int) -> datetime.datetime:
     """Return a time as datetime, moved by whole cycles of the calendar into its range."""
     if not _FIRST <= microseconds <= _LAST:
@@ -180,23 +206,10 @@ def named_zone(name: str) -> TimeZone | None:
     known = _known_names().get(ascii_lower(name))
     if known is not None:
         return TimeZone(known, rules=zoneinfo.ZoneInfo(known))
-    if (found := _POSIX_SUMMER.fullmatch(name)) is not None:
-        return _zone_with_summer(name.upper(), "" if found["changes"] else _USUAL_CHANGES)
-    found = _POSIX.fullmatch(name)
-    if found is None or int(found[4]) > _HOURS_MAX:
-        return None
-    west = int(found[4]) * HOUR_MICROSECONDS + int(found[5] or 0) * MINUTE_MICROSECONDS + int(found[6] or 0) * SECOND_MICROSECONDS
-    return TimeZone(name.upper(), offset=west if found[3] == "-" else -west)
-
-
-def _zone_with_summer(name: str, changes: str) -> TimeZone | None:
-    try:
-        zone = TimeZone(name, rules=zoneinfo.ZoneInfo.from_file(io.BytesIO(_EMPTY_ZONE_FILE + f"\n{name}{changes}\n".encode())))
-        for moment in (0, 180 * DAY_MICROSECONDS):
-            zone.offset_at(moment)  # `datetime` checks the size of an offset only when it uses it
-    except ValueError:
-        return None
-    return zone
+    found = read_zone(name := ascii_upper(name))
+    if isinstance(found, LocalTime):
+        return TimeZone(name, offset=found.offset, abbreviation=found.abbreviation)
+    return None if found is None else _SummerZone(name, found)
 
 
 @lru_cache(1)
@@ -209,7 +222,7 @@ def _known_names() -> dict[str, str]:
 def fixed_zone(offset: int) -> TimeZone:
     """Return the zone that is some microseconds east of Greenwich, named in POSIX's form: <+03>-03."""
     east, west = offset_text(offset), offset_text(-offset)
-    return TimeZone(f"<{east}>{west if offset else '-00'}", offset=offset)
+    return TimeZone(f"<{east}>{west if offset else '-00'}", offset=offset, abbreviation=east)
 
 
 def offset_text(offset: int) -> str:
