@@ -12,7 +12,7 @@ import msgspec
 from dsdb.sql.condition_names import is_sqlstate
 from dsdb.sql.python import messages
 from dsdb.sql.python.messages import Execute, Log, MoreRows, Prepare, Shape, Table
-from dsdb.sql.text.names import quoted_name
+from dsdb.sql.text.names import ALL_KEYWORDS, quoted_name
 from dsdb.worker.channel import Channel
 from dsdb.worker.exceptions import ATTRIBUTES, Error, Fatal, SPIError, spiexceptions
 from dsdb.worker.values import converted
@@ -192,7 +192,7 @@ class Plpy:
             rollback=lambda: channel.ask(messages.EndTransaction(commit=False)),
             quote_literal=quote_literal,
             quote_nullable=lambda text: "NULL" if text is None else quote_literal(text),
-            quote_ident=quoted_name,
+            quote_ident=partial(quoted_name, keywords=ALL_KEYWORDS),
             Error=Error,
             Fatal=Fatal,
             SPIError=SPIError,

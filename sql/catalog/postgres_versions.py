@@ -8,6 +8,8 @@ Invariants:
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from dsdb.sql.text.keywords import KEYWORDS_OF_15, KEYWORDS_OF_18, Keywords
+
 OWN_PREFIX = "dsdb."
 """With it, PostgreSQL accepts a setting of dsdb in a dump."""
 
@@ -54,6 +56,10 @@ class PostgresVersion(NamedTuple):
     """Whether a bound cursor of PL/pgSQL has the name of its variable, and not a new one at each OPEN."""
     returning_commands: str
     """Those that have RETURNING, as an error lists them."""
+    keywords: Keywords
+    """Those that the catalogue, quote_ident() and format() put in quotes, and that pg_get_keywords() lists."""
+    has_vertical_tab: bool
+    """Whether a backslash and a v in an escape string are a vertical tab, and not the letter."""
 
 
 POSTGRES_15 = PostgresVersion(
@@ -77,6 +83,8 @@ POSTGRES_15 = PostgresVersion(
     casts_json_null=False,
     names_bound_cursors=True,
     returning_commands="INSERT/UPDATE/DELETE",
+    keywords=KEYWORDS_OF_15,
+    has_vertical_tab=False,
 )
 POSTGRES_18 = PostgresVersion(
     number=18,
@@ -99,6 +107,8 @@ POSTGRES_18 = PostgresVersion(
     casts_json_null=True,
     names_bound_cursors=False,
     returning_commands="INSERT/UPDATE/DELETE/MERGE",
+    keywords=KEYWORDS_OF_18,
+    has_vertical_tab=True,
 )
 POSTGRES_VERSIONS = {"15": POSTGRES_15, "18": POSTGRES_18}
 """By the value of the setting.  The cluster setting stores the position."""

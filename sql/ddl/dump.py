@@ -67,7 +67,7 @@ from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.commands.sequences import sequence_position
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.text.names import ALL_KEYWORDS, quoted_name, quoted_text, quoting
 from dsdb.sql.types.sql_type import TEXT
 
 STATEMENT_COLUMNS = [("object_type", TEXT), ("schema_name", TEXT), ("object_name", TEXT), ("create_statement", TEXT)]
@@ -152,9 +152,10 @@ async def create_statements(
 
 async def _with_turns(statements: Iterable[CreateStatement]) -> list[CreateStatement]:
     found = []
-    for statement in statements:
-        found.append(statement)
-        await turn()
+    with quoting(ALL_KEYWORDS):
+        for statement in statements:
+            found.append(statement)
+            await turn()
     return found
 
 

@@ -10,7 +10,8 @@ from typing import Any
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.resources.memory_budget import Holding
 
-LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})
+FORMATTING = ("format", "NEWER_FORMAT")
+LENGTHENING = frozenset({"repeat", "lpad", "rpad", *FORMATTING, "factorial", "array_fill"})
 """Functions that can make very long values of short ones.  They run only where their time and memory count."""
 INLINE_CHARS_MAX = 16_384
 """Longest result that DuckDB's own repeat, lpad and replace build, for 2,048 rows at a time.  Longer ones use the Python UDF, which

@@ -1,6 +1,6 @@
 """Names of the functions that released versions lacked.  A user's function of such a name wins over the built-in one."""
 
-from dsdb.sql.types.function_names import INPUT_FUNCTIONS, OUTPUT_FUNCTIONS
+from dsdb.sql.types.function_names import INPUT_FUNCTIONS, OUTPUT_FUNCTIONS, SEND_FUNCTIONS
 
 _SYNTAX = "json_scalar json_serialize json_array json_arrayagg json_exists json_value json_query json_table json_objectagg merge_action"
 _NAMES = """
@@ -19,7 +19,8 @@ _GEOMETRIC = """
 """
 GEOMETRIC_FUNCTIONS = frozenset(_GEOMETRIC.split())
 _OTHERS = "cash_words xml_is_well_formed xml_is_well_formed_content xml_is_well_formed_document xmlagg xmlcomment xpath xpath_exists"
-YIELDING_FUNCTIONS = NEWER_FUNCTIONS | GEOMETRIC_FUNCTIONS | {*_OTHERS.split(), "similar_escape", *INPUT_FUNCTIONS, *OUTPUT_FUNCTIONS}
+YIELDING_FUNCTIONS = NEWER_FUNCTIONS | GEOMETRIC_FUNCTIONS | {*_OTHERS.split(), "similar_escape"}
+YIELDING_FUNCTIONS |= {*INPUT_FUNCTIONS, *OUTPUT_FUNCTIONS, *SEND_FUNCTIONS}
 YIELDING_FUNCTIONS |= {"crypt", "gen_salt", "icount", "idx", "intset", "sort", "sort_asc", "sort_desc", "subarray", "ts_stat", "uniq"}
 SYNTAX_CALLS = frozenset({"json", *_SYNTAX.split()})
 """These are syntax in PostgreSQL, so that `t.json` is no call there."""

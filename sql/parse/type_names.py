@@ -142,7 +142,9 @@ def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | N
     definition = _BY_WORD.get(name)
     if definition is not None and definition.name.since > 4 and (own := find_type([name])) is not None and not own.is_row:
         return own  # released versions lacked the built-in type
-    return find_type([name]) if definition is None or definition.is_pseudo or name == "bit" else definition.with_arguments([])
+    if definition is None or (definition.is_pseudo and name != "cstring") or name == "bit":
+        return find_type([name])
+    return definition.with_arguments([])
 
 
 def type_node(type_: SqlType) -> exp.DataType:

@@ -51,7 +51,7 @@ from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.type_ids import JSON_PATH_ENTRY, TYPE_ENTRIES, type_text
 
 _ENTRIES = {each.name: each for each in TYPE_ENTRIES if each.category in "PX" or each is JSON_PATH_ENTRY}
-"""The pseudo-types and jsonpath by name.  No expression can name some of them, such as cstring."""
+"""The pseudo-types and jsonpath by name.  No expression can name some of them, such as internal."""
 _SIGNATURE = re.compile(r'(?P<name>(?:"[^"]*"|[^"(])+)\((?P<types>.*)\)\s*', re.DOTALL)
 _TYPE = re.compile(r'(?:"[^"]*"|\([^)]*\)|[^,])+')
 """An item in a list of types."""

@@ -17,7 +17,7 @@ Invariants:
 """
 
 import weakref
-from collections.abc import Callable, Generator, Hashable, Iterable, Sequence
+from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, TypeAlias, TypeVar
 
@@ -31,6 +31,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Relation, relation_oid
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.text.names import quoting
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
 from dsdb.storage.datum import Datum
 
@@ -170,8 +171,9 @@ class CachedTable:
         lookups: _Lookups = {}
         only = None if self._is_one_part else () if relation is None else (relation,)
         view = CatalogView(self._execution, _Recorder(self._catalog, lookups), self._view.virtual_tables() if oid == _VIRTUAL else only)
-        rows, made = list[Row](), iter(self._produce(view))
-        while len(more := list(islice(made, ROWS_OF_STEP))) == ROWS_OF_STEP:
+        with quoting(view.postgres.keywords.quoted):
+            rows, made = list[Row](), iter(self._produce(view))
+        while len(more := self._next_rows(made)) == ROWS_OF_STEP:
             rows += more
             yield
         part = _Part(rows + more, self._catalog, relation, lookups)
@@ -183,6 +185,10 @@ class CachedTable:
         if more:
             yield
         return part
+
+    def _next_rows(self, made: Iterator[Row]) -> list[Row]:
+        with quoting(self._view.postgres.keywords.quoted):
+            return list(islice(made, ROWS_OF_STEP))
 
     def _context(self) -> object:
         return _context_of(self._execution.session, self._catalog)

@@ -16,7 +16,6 @@ from dsdb.sql.routines.invoke import call_routine, language_named
 from dsdb.sql.routines.python.trust import check_author
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
-from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, body_to_standard
 from dsdb.sql.types.sql_type import VOID
 
 BLOCK_NAME = "inline_code_block"
@@ -57,7 +56,7 @@ class DoPlan:
             arguments=(),
             result=VOID,
             language=statement.language,
-            body=body_to_standard(statement.body, statement.language, binder.session.settings[STANDARD_STRINGS]),
+            body=binder.session.settings.string_rules.converted_body(statement.body, statement.language),
             is_procedure=True,
         )
 

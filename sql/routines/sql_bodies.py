@@ -24,7 +24,7 @@ from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType, row_of
+from dsdb.sql.types.sql_type import CSTRING, RECORD, TRIGGER, VOID, SqlType, row_of
 
 
 class _Step(NamedTuple):
@@ -139,10 +139,10 @@ async def _converted(frame: Frame, rows: Sequence[Row], sources: Sequence[SqlTyp
 
 async def check_sql(routine: RoutineDescriptor, execution: Execution) -> None:
     """Check a body as far as the present catalogue allows.  With polymorphic arguments, that is only its syntax.  Raises SqlErrors."""
-    if routine.result == TRIGGER:
-        raise InvalidFunctionDefinitionError("SQL functions cannot return type trigger")
+    if routine.result in (TRIGGER, CSTRING):
+        raise InvalidFunctionDefinitionError(f"SQL functions cannot return type {routine.result}")
     for argument in routine.inputs:
-        if argument.type in (RECORD, TRIGGER, VOID):
+        if argument.type in (RECORD, TRIGGER, VOID, CSTRING):
             raise InvalidFunctionDefinitionError(f"SQL functions cannot have arguments of type {argument.type}")
     call = RoutineCall(routine, tuple([argument.type for argument in routine.arguments]), routine.result)
     try:

@@ -57,7 +57,7 @@ class _Table:
 
     async def query(self, text: str, *parameters: str) -> tuple[list[SqlType], list[_Texts]]:
         """Run a query.  Return the types of its columns, and its rows."""
-        statements = await dynamic_statements(text, self._frame.execution.session.settings, is_cursor=True)
+        statements = await dynamic_statements(text, self._frame.execution.session.settings.string_rules, is_cursor=True)
         if len(statements) != 1:
             raise InvalidParameterError(f"{self._frame.call.routine.name} takes the text of one query")
         result, rows = await self._frame.run(statements[0], [Parameter(UNKNOWN, each) for each in parameters]), []

@@ -79,7 +79,7 @@ from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_txn_block
-from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, to_standard
+from dsdb.sql.text.backslash_strings import VERTICAL_TAB, StringRules
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS, NanError, is_nan_error
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
@@ -180,7 +180,7 @@ class StatementExecutor:
 
     async def prepare_for(self, session: SessionState, text: str) -> Sequence[ParsedStatement]:
         """Parse a client's text as the settings of its session say.  Raises as `prepare` does."""
-        text = text if session.settings[STANDARD_STRINGS] == "on" else await standard_text(text)
+        text = await standard_text(text, session.settings.string_rules)
         return await (self._planner.prepare_in_dialect if session.settings["dialect"] == "duckdb" else self.prepare_in_thread)(text)
 
     async def run(
@@ -461,7 +461,8 @@ class StatementExecutor:
         The first error ends the text; earlier statements stay committed.
         """
         try:
-            statements = await (self.prepare_in_thread(text) if session.settings.has_plain_texts else self.prepare_for(session, text))
+            is_plain = session.settings.has_plain_texts and VERTICAL_TAB not in text
+            statements = await (self.prepare_in_thread(text) if is_plain else self.prepare_for(session, text))
         except SqlError:
             session.fail_transaction()
             raise
@@ -491,9 +492,9 @@ class StatementExecutor:
             raise await client_error(error, session, self._services.catalogs) from error
 
 
-async def standard_text(text: str) -> str:
-    """Convert the text of a session with standard_conforming_strings = off.  Raises FeatureNotSupportedError."""
-    return to_standard(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(to_standard, text)
+async def standard_text(text: str, rules: StringRules) -> str:
+    """Convert the text of a session for the parser.  Raises FeatureNotSupportedError."""
+    return rules.converted(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(rules.converted, text)
 
 
 async def _run_in_one_commit(

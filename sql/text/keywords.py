@@ -1,5 +1,7 @@
 """PostgreSQL's classes of keywords, in upper case.  Any other word is a name wherever a name can stand."""
 
+from typing import NamedTuple
+
 
 def word_set(text: str) -> frozenset[str]:
     """Return the words of a text."""
@@ -59,3 +61,32 @@ TOLERATED = word_set(
     "PRIMARY REFERENCES RIGHT SIMILAR SOME SYMMETRIC TABLE TO TRAILING UNIQUE USER VERBOSE WINDOW CURRENT_ROLE"
 )
 """Reserved words that released versions took as names.  They remain names where the grammar demands one."""
+
+
+class Keywords(NamedTuple):
+    """The keywords of one version of PostgreSQL, by class."""
+
+    reserved: frozenset[str]
+    function_names: frozenset[str]
+    column_names: frozenset[str]
+    unreserved: frozenset[str]
+    quoted: frozenset[str]
+    """The names that need quotes somewhere, in lower case."""
+
+
+def _keywords(reserved: frozenset[str], column_names: frozenset[str], unreserved: frozenset[str]) -> Keywords:
+    quoted = frozenset({word.lower() for word in reserved | FUNCTION_NAMES | column_names})
+    return Keywords(reserved, FUNCTION_NAMES, column_names, unreserved, quoted)
+
+
+_NEWER_COLUMN_NAMES = word_set(
+    "JSON JSON_ARRAY JSON_ARRAYAGG JSON_EXISTS JSON_OBJECT JSON_OBJECTAGG JSON_QUERY JSON_SCALAR JSON_SERIALIZE JSON_TABLE JSON_VALUE "
+    "MERGE_ACTION"
+)
+_NEWER_UNRESERVED = word_set(
+    "ABSENT CONDITIONAL EMPTY ENFORCED ERROR FORMAT INDENT KEEP KEYS NESTED OBJECTS OMIT PATH PERIOD PLAN QUOTES SCALAR SOURCE STRING "
+    "TARGET UNCONDITIONAL VIRTUAL"
+)
+KEYWORDS_OF_15 = _keywords(RESERVED, COLUMN_NAMES, UNRESERVED)
+KEYWORDS_OF_18 = _keywords(RESERVED | {"SYSTEM_USER"}, COLUMN_NAMES | _NEWER_COLUMN_NAMES, (UNRESERVED | _NEWER_UNRESERVED) - {"RECHECK"})
+"""They decide only what a session is shown.  The parser takes the newer words as names in either version."""

@@ -2,17 +2,22 @@
 
 import difflib
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from itertools import islice
 
 from dsdb.sql.errors import InvalidNameError, SqlSyntaxError
-from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, word_set
+from dsdb.sql.text.keywords import KEYWORDS_OF_15, KEYWORDS_OF_18, word_set
 from dsdb.sql.text.unicode import folded_name
 
 _ONCE_RESERVED = word_set("ALTER DROP GLOB INSERT QUALIFY REGEXP REVOKE RLIKE ROLLBACK UNCACHE XOR")
 """Nodes of released versions need quotes around these in a stored text."""
-KEYWORDS = frozenset({word.lower() for word in RESERVED | FUNCTION_NAMES | COLUMN_NAMES | _ONCE_RESERVED})
-"""The names that need quotes somewhere."""
+KEYWORDS = KEYWORDS_OF_15.quoted | {word.lower() for word in _ONCE_RESERVED}
+"""The names that need quotes somewhere in dsdb's own texts."""
+ALL_KEYWORDS = KEYWORDS | KEYWORDS_OF_18.quoted
+"""The same in a text for any version of dsdb or PostgreSQL."""
+_keywords = ContextVar("names that need quotes", default=KEYWORDS)
 _PART = r'\s*+(?:"(?:[^"]|""|(?!))*+"\s*+|[^."]++)'
 """Unlike in PostgreSQL, a part without quotes may contain blanks, as in released versions."""
 _DOTTED_NAME = re.compile(rf"{_PART}(?:\.{_PART}|(?!))*+")
@@ -22,9 +27,19 @@ _COMPARED_MAX = 2_000
 """Names compared for a hint, which costs about ten microseconds each."""
 
 
-def quoted_name(name: str) -> str:
-    """Return a name as SQL text, in quotes if it needs them."""
-    is_plain = name.isidentifier() and name.isascii() and name == name.lower() and name not in KEYWORDS
+@contextmanager
+def quoting(keywords: frozenset[str]) -> Iterator[None]:
+    """Let `quoted_name` quote other keywords, while texts are printed for another reader than dsdb."""
+    token = _keywords.set(keywords)
+    try:
+        yield
+    finally:
+        _keywords.reset(token)
+
+
+def quoted_name(name: str, keywords: frozenset[str] | None = None) -> str:
+    """Return a name as SQL text, in quotes if it needs them.  keywords: in place of those of `quoting`."""
+    is_plain = name.isidentifier() and name.isascii() and name == name.lower() and name not in (keywords or _keywords.get())
     return name if is_plain else '"' + name.replace('"', '""') + '"'
 
 

@@ -5,7 +5,6 @@ from dsdb.sql.types.type_entry import TypeEntry as TypeEntry
 from dsdb.sql.types.type_entry import read_entry
 
 _WITHOUT_VALUES = (
-    "cstring 2275 1263 -2 P f c p 0 2292 2293 2500 2501",
     "any 2276 0 4 P f i p 0 2294 2295 0 0",
     "internal 2281 0 8 P f d p 0 2304 2305 0 0",
     "event_trigger 3838 0 4 P f i p 0 3594 3595 0 0",

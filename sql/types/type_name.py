@@ -117,6 +117,8 @@ class TypeName(enum.IntEnum):
     CIRCLE = 99
     XID = 100
     QUERY_INT = 101
+    CSTRING = 102
+    """The argument of input functions, such as uuid_in."""
 
     @property
     def since(self) -> int:

@@ -57,6 +57,7 @@ from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_ba
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.text.backslash_strings import VERTICAL_TAB
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
@@ -161,7 +162,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
     async def _run_text(self, message: Execute) -> None:
         parameters = await run_in_thread(parameters_of, message) if are_heavy(message.values) else parameters_of(message)
         self.session.parameters = parameters
-        if self._state.settings.has_plain_texts:
+        if self._state.settings.has_plain_texts and VERTICAL_TAB not in message.sql:
             statements = await self.session.executor.prepare_in_thread(message.sql)
         else:
             statements = await self.session.executor.prepare_for(self._state, message.sql)
@@ -200,7 +201,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
                 raise ClientGoneError
             self._watch()
         self.session.parameters = parameters = runs.first()
-        if self._state.settings.has_plain_texts:
+        if self._state.settings.has_plain_texts and VERTICAL_TAB not in message.sql:
             statements = await self.session.executor.prepare_in_thread(message.sql)
         else:
             statements = await self.session.executor.prepare_for(self._state, message.sql)

@@ -94,7 +94,7 @@ from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.statements.executor import standard_text
 from dsdb.sql.statements.prepared import check_columns
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction
-from dsdb.sql.text.backslash_strings import STANDARD_STRINGS
+from dsdb.sql.text.backslash_strings import VERTICAL_TAB
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.times.clock import ClockWordError
@@ -293,13 +293,13 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     # Running statements.
 
     def _prepare(self, text: str) -> Awaitable[Sequence[ParsedStatement | CopyCommand]]:
-        is_plain = self._state.settings.has_plain_texts
+        is_plain = self._state.settings.has_plain_texts and VERTICAL_TAB not in text
         if "copy" in text.lower() and (not is_plain or _HAS_COPY.search(masked(text))):
             return self._prepare_copies(text)
         return self.session.executor.prepare_in_thread(text) if is_plain else self.session.executor.prepare_for(self._state, text)
 
     async def _prepare_copies(self, text: str) -> list[ParsedStatement | CopyCommand]:
-        text = text if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(text)
+        text = await standard_text(text, self._state.settings.string_rules)
         parts = split_copies(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(split_copies, text)
         found: list[ParsedStatement | CopyCommand] = []
         for part in [text] if parts is None else parts:

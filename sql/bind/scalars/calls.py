@@ -19,7 +19,7 @@ from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.json_building import JSON_CALLS
 from dsdb.sql.bind.scalars.json_constructors import CLAUSE_CONSTRUCTORS, CONSTRUCTORS, returned_by_aggregate
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
-from dsdb.sql.bind.scalars.overloads import make_call, no_such_function, without_longer_cast
+from dsdb.sql.bind.scalars.overloads import choose_overload, make_call, no_such_function, without_longer_cast
 from dsdb.sql.bind.scalars.record_functions import RECORD_FUNCTIONS, constructed_hstore, populated, populated_row
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
@@ -42,6 +42,7 @@ from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.newer_names import GEOMETRIC_FUNCTIONS
 from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
 from dsdb.sql.functions.rows.documents import RECORD_TEST
+from dsdb.sql.functions.texts.formatting import quoting_function
 from dsdb.sql.functions.times.general import FIELD_NAMES
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.ir.evaluate import is_fixed
@@ -273,7 +274,14 @@ def _date_part(name: str, source: Scalar, position: int | None) -> Scalar:
 
 def _bind_concat(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind concat, concat_ws or format, which convert arguments of any type to text (a BOOL to t or f)."""
-    return make_call(str(node.this), [_output_text(binder.bind(argument)) for argument in arguments], position_of(node))
+    name = quoting_function("format", binder.context.postgres.keywords) if node.this == "format" and arguments else str(node.this)
+    return make_call(name, [_output_text(binder.bind(argument)) for argument in arguments], position_of(node))
+
+
+def _bind_quote_ident(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
+    bound = list(map(binder.bind, arguments))
+    choose_overload(node.name, bound, position_of(node))  # its errors have the name that was written
+    return make_call(quoting_function(node.name, binder.context.postgres.keywords), bound, position_of(node))
 
 
 def _output_text(value: Scalar) -> Scalar:
@@ -298,6 +306,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "concat_ws": _bind_concat,
     "crypt": _bind_crypt,
     "format": _bind_concat,
+    "quote_ident": _bind_quote_ident,
     "pg_typeof": _bind_typeof,
     "date_part": _bind_date_part,
     "row": lambda node, arguments, binder: binder.bind(exp.Tuple(expressions=arguments)),
@@ -364,7 +373,7 @@ def _expand_variadic(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     lengths, firsts = _shape(array, bound)
     if not lengths or math.prod(lengths) > VARIADIC_ITEMS_MAX:
         whole = coerce(bound, array_of(TEXT)) if is_unknown(bound) else bound
-        if (found := _of_whole_array(call.name, list(map(binder.bind, arguments)), whole, position)) is not None:
+        if (found := _of_whole_array(call.name, list(map(binder.bind, arguments)), whole, position, binder)) is not None:
             return found
         message = f"VARIADIC in {call.name} is only supported for ARRAY[...] and constant arrays, of 1 to {VARIADIC_ITEMS_MAX} items"
         raise FeatureNotSupportedError(message, hint="List the arguments.", position=position)
@@ -376,12 +385,13 @@ def _expand_variadic(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     return arguments
 
 
-def _of_whole_array(name: str, before: list[Scalar], array: Scalar, position: int | None) -> Scalar | None:
+def _of_whole_array(name: str, before: list[Scalar], array: Scalar, position: int | None, binder: Binder) -> Scalar | None:
     """Bind a call as one of a function that takes the array; None if there is none."""
     if name in ("concat", "concat_ws"):
         return make_call("array_to_string", [array, *(before or [constant("", TEXT)])], position)
     if name == "format":
-        return make_call("FORMAT_ITEMS", [*before, coerce(array, array_of(TEXT), CastContext.EXPLICIT)], position)
+        items = coerce(array, array_of(TEXT), CastContext.EXPLICIT)
+        return make_call(quoting_function("FORMAT_ITEMS", binder.context.postgres.keywords), [*before, items], position)
     if "_extract_path" in name:
         document = coerce(before[0], JSONB if name.startswith("jsonb") else JSON)
         return make_call("#>>" if name.endswith("_text") else "#>", [document, array], position)

@@ -7,7 +7,7 @@ from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import with_information_check
-from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify
+from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, to_domain, unify, with_blanks
 from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order
@@ -46,6 +46,7 @@ from dsdb.sql.types.sql_type import (
     BIT,
     BOOL,
     BYTEA,
+    CSTRING,
     DATE,
     INT,
     INTERVAL,
@@ -101,6 +102,8 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if target.element is not None and _is_array_constructor(node.this):
         return cast_to(_array_as(node.this, target.element.base, binder, is_stored), target).exposing(target)
     operand = _cast_operand(node.this, target, binder, is_stored)
+    if target == CSTRING:
+        operand = with_blanks(operand)
     if target.fields is not None:
         operand = as_parent_row(operand, target, binder.context.names)
     if target.is_pseudo and is_polymorphic(target) and not is_unknown(operand) and actual_types([target], [operand.type]) is not None:

@@ -18,6 +18,7 @@ from typing import NamedTuple
 from dsdb.sql.bind.facts import CALLS_FUNCTION, IS_DOMAIN_VALUE, IS_JSON_PATH, IS_WRITTEN_OUT, OF_EXTENSION, QUALIFIERS
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
+from dsdb.sql.functions.newer_names import SYNTAX_CALLS
 from dsdb.sql.parse.dialect.chains import operator_chain
 from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonColumn, JsonMember, NestedColumns, PassedValue
 from dsdb.sql.parse.dialect.nodes import (
@@ -377,7 +378,8 @@ class ExpressionPrinter:
         name = node.name
         if name == "system_user":  # a reserved word since PostgreSQL 16
             return f'"{name}"({self.listed(node.expressions)})'
-        return f"{name.upper() if name in _KEYWORD_CALLS else quoted_name(name)}({self.listed(node.expressions)})"
+        shown = name.upper() if name in _KEYWORD_CALLS else name if name in SYNTAX_CALLS else quoted_name(name)
+        return f"{shown}({self.listed(node.expressions)})"
 
     def _special(self, node: exp.Expr) -> str:
         """Print syntax that brings its own parentheses or closing word."""

@@ -23,7 +23,7 @@ from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, Overload, Volat
 from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
 from dsdb.sql.functions.operator_functions import ESTIMATORS, OPERATOR_FUNCTIONS
 from dsdb.sql.types.builtin.ranges import RANGE_FAMILIES
-from dsdb.sql.types.function_names import WITH_MODIFIER, function_prefix
+from dsdb.sql.types.function_names import function_prefix, further_arguments
 from dsdb.sql.types.sql_type import BOOL, DEFINITIONS
 from dsdb.sql.types.type_ids import (
     ARRAY_READER,
@@ -150,7 +150,7 @@ def _entry(oid: int, overload: Overload) -> FunctionEntry:
 
 def _forms_of(prefix: str, code: str, oids: tuple[int, ...]) -> Iterator[FunctionEntry]:
     """Yield the functions that read and write the text and binary forms of a type.  prefix: of their names."""
-    more = ("oid", "int4") if WITH_MODIFIER.fullmatch(prefix.rstrip("_")) else ("oid",) if prefix == "enum_" else ()
+    more = further_arguments(prefix)
     signatures = {"in": ("cstring", *more, code), "out": (code, "cstring"), "recv": ("internal", *more, code), "send": (code, "bytea")}
     for oid, (verb, (*arguments, result)) in zip(oids, signatures.items()):
         if oid:

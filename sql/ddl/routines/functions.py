@@ -47,7 +47,7 @@ from dsdb.sql.session.commands.settings import check_may_set
 from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState, changeable_setting
-from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, body_to_standard
+from dsdb.sql.text.backslash_strings import STANDARD_STRINGS
 
 _replace = msgspec.structs.replace
 
@@ -143,7 +143,8 @@ class CreateRoutinePlan(DdlPlan):
         new = _with_options(new, statement.options, session, binder.access)
         if not new.is_standard_body:
             strings = dict(new.settings).get(STANDARD_STRINGS, session.settings[STANDARD_STRINGS])
-            new = msgspec.structs.replace(new, body=body_to_standard(body, language, strings))
+            rules = session.settings.string_rules._replace(is_standard=strings != "off")
+            new = msgspec.structs.replace(new, body=rules.converted_body(body, language))
         old = _same_signature(new, editor)
         if old is not None and old == with_each_type(old, without_fixed_types):
             new = with_each_type(new, without_fixed_types)

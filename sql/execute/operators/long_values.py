@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Run
-from dsdb.sql.functions.memory_limits import LENGTHENING
+from dsdb.sql.functions.memory_limits import FORMATTING, LENGTHENING
 from dsdb.sql.functions.texts.regex import finds_all_matches, takes_pattern
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar
@@ -97,7 +97,7 @@ def may_widen(scalars: Sequence[Scalar], values: Sequence[Datum]) -> bool:
 
 def _lengthens(call: Call) -> bool:
     """Tell whether a call may make a long value of short ones.  One whose numbers are small constants does not."""
-    if call.name == "format":
+    if call.name in FORMATTING:
         return not isinstance(template := call.arguments[0], Constant) or "*" in str(template.value)
     numbers = [each for each in call.arguments if each.type.is_numeric or each.type.is_array]
     return not all(isinstance(each, Constant) and isinstance(each.value, int) and each.value <= _SMALL_NUMBER_MAX for each in numbers)

@@ -121,3 +121,4 @@ def _as_integer(size: int, name: str, data: bytes) -> int:
 for _size, _type in ((2, "smallint"), (4, "integer"), (8, "bigint")):
     define(f"AS_BYTEA(int{_size}) -> bytea since=6", duckdb="{udf}", evaluate=partial(int.to_bytes, length=_size, signed=True))
     define(f"AS_INT{_size}(bytea) -> int{_size} since=6", duckdb="{udf}", evaluate=partial(_as_integer, _size, _type))
+define("BINARY_FORM(each) -> bytea since=7", duckdb="{python}", evaluate=lambda types, _: types[0].definition.sender(types[0]), typed=True)

@@ -5,6 +5,7 @@ parse_ident() takes a quoted name apart, and pg_size_bytes() reads a size.
 
 import re
 from decimal import ROUND_HALF_UP, Decimal
+from functools import partial
 
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, NumericOutOfRangeError
@@ -12,7 +13,8 @@ from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.strings import quote_literal
-from dsdb.sql.text.characters import ascii_lower, capped_int, or_non_ascii
+from dsdb.sql.text.characters import ascii_lower, ascii_upper, capped_int, or_non_ascii
+from dsdb.sql.text.keywords import KEYWORDS_OF_15, KEYWORDS_OF_18, Keywords
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.duckdb_operands import PrintedCall
@@ -22,7 +24,7 @@ _SPECIFIER = deferrable_pattern(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?
 _HINT = 'For a single "%" use "%%".'
 
 
-def _format(template: str | None, *values: str | None) -> str | None:
+def _format(keywords: Keywords, template: str | None, *values: str | None) -> str | None:
     """Put values into a template: %s as they are, %I as names, %L as literals."""
     if template is None:
         return None
@@ -52,7 +54,7 @@ def _format(template: str | None, *values: str | None) -> str | None:
         width = _width(value(star_position)) if star else _number(width_text or "0")
         if kind not in "sIL":
             raise InvalidParameterError(f'unrecognized format() type specifier "{kind}"', hint=_HINT)
-        shown = _shown(kind, value(position))
+        shown = _shown(kind, value(position), keywords)
         check_length(abs(width))
         parts.append(shown.ljust(abs(width)) if minus or width < 0 else shown.rjust(width))
     text = "".join([*parts, template[at:]])
@@ -74,11 +76,11 @@ def _width(text: str | None) -> int:
     return int(text)
 
 
-def _shown(kind: str, value: str | None) -> str:
+def _shown(kind: str, value: str | None, keywords: Keywords) -> str:
     if kind == "I":
         if value is None:
             raise NullNotAllowedError("null values cannot be formatted as an SQL identifier")
-        return quoted_name(value)
+        return quoted_name(value, keywords.quoted)
     if kind == "L":
         return "NULL" if value is None else quote_literal(value)
     return value or ""
@@ -104,12 +106,9 @@ def _decoded(text: str) -> list[str | None]:
     return values
 
 
-_DUCKDB_FORMAT = define_udf("format(text,text)", [TEXT, TEXT], TEXT, lambda template, values: _format(template, *_decoded(values)))
-
-
-def _duckdb_format(call: PrintedCall) -> str:
+def _duckdb_format(udf: str, call: PrintedCall) -> str:
     # DuckDB calls Python functions with a fixed number of arguments, so all values are in one text.
-    return f"{_DUCKDB_FORMAT}({call.operands[0]}, concat('', {', '.join(map(_encoded, call.operands[1:])) or chr(39) * 2}))"
+    return f"{udf}({call.operands[0]}, concat('', {', '.join(map(_encoded, call.operands[1:])) or chr(39) * 2}))"
 
 
 _NAME = deferrable_pattern(rf'\s*(?:"((?:[^"]|"")*)"|({or_non_ascii("A-Za-z_")}{or_non_ascii("A-Za-z0-9_$")}*))\s*', re.ASCII)
@@ -165,10 +164,28 @@ def _size_in_bytes(text: str) -> int:
     return int(size)
 
 
-define("format(text) -> text", duckdb=_duckdb_format, evaluate=_format, since=2)
-define("format(text, text...) -> text", duckdb=_duckdb_format, evaluate=_format, strict=False, since=2)
-define("FORMAT_ITEMS(text, text[]) -> text", duckdb="{udf}", evaluate=lambda text, items: _format(text, *(items or ())), strict=False)
-define("quote_ident(text) -> text", duckdb="{udf}", evaluate=quoted_name, since=2)
+def quoting_function(name: str, keywords: Keywords) -> str:
+    """Return the name of the variant of a function that quotes the keywords of a version of PostgreSQL."""
+    return name if keywords is KEYWORDS_OF_15 else f"NEWER_{ascii_upper(name)}"
+
+
+def _define_quoting(keywords: Keywords) -> None:
+    named = partial(quoting_function, keywords=keywords)
+    formatted, quoted = partial(_format, keywords), partial(quoted_name, keywords=keywords.quoted)
+    udf = define_udf(f"{named('format')}(text,text)", [TEXT, TEXT], TEXT, lambda template, values: formatted(template, *_decoded(values)))
+    define(f"{named('format')}(text) -> text since=2", duckdb=partial(_duckdb_format, udf), evaluate=formatted)
+    define(f"{named('format')}(text, text...) -> text since=2", duckdb=partial(_duckdb_format, udf), evaluate=formatted, strict=False)
+    define(
+        f"{named('FORMAT_ITEMS')}(text, text[]) -> text",
+        duckdb="{udf}",
+        evaluate=lambda text, items: formatted(text, *(items or ())),
+        strict=False,
+    )
+    define(f"{named('quote_ident')}(text) -> text since=2", duckdb="{udf}", evaluate=quoted)
+
+
+_define_quoting(KEYWORDS_OF_15)
+_define_quoting(KEYWORDS_OF_18)
 define("parse_ident(text) -> text[]", duckdb="{udf}", evaluate=_parsed_name)
 define("parse_ident(text, bool) -> text[]", duckdb="{udf}", evaluate=_parsed_name)
 define(

@@ -16,6 +16,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.object_functions import COUNTER_FUNCTIONS
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, from_standard
+from dsdb.sql.text.names import quoting
 from dsdb.storage.datum import Datum
 
 with deferrable_imports():
@@ -70,7 +71,8 @@ class StatementReader(msgspec.Struct, eq=False, dict=True):
         if key in self._results:
             return self._results[key]
         volatile_uses = view.volatile_uses
-        result = READING_FUNCTIONS[name](view, *arguments)
+        with quoting(view.postgres.keywords.quoted):
+            result = READING_FUNCTIONS[name](view, *arguments)
         if name in _OF_SQL_TEXTS and result and self._execution.session.settings[STANDARD_STRINGS] == "off":
             result = from_standard(result)
         if key is not None and view.volatile_uses == volatile_uses and len(self._results) < RESULTS_MAX:

@@ -20,7 +20,7 @@ from dsdb.sql.pg_catalog.catalog_view import PG_CATALOG_OID, SCHEMA_OIDS, UTF8, 
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
 from dsdb.sql.pg_catalog.postgres.search_rows import TEMPLATE_OIDS
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
+from dsdb.sql.text.keywords import LABELS_AFTER_AS
 from dsdb.sql.types.collation import (
     BUILTIN_LOCALES,
     DEFAULT_NAME,
@@ -44,12 +44,6 @@ _DEFAULT_COLLATION: Fields = {"collprovider": "d", "collisdeterministic": True, 
 _ZONE_VALUES = 20
 """Reading a time zone takes as long as so many values."""
 _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
-_CATEGORIES = (
-    (UNRESERVED, "U", "unreserved"),
-    (COLUMN_NAMES, "C", "unreserved (cannot be function or type name)"),
-    (FUNCTION_NAMES, "T", "reserved (can be function or type name)"),
-    (RESERVED, "R", "reserved"),
-)
 
 
 def namespace_rows(view: CatalogView) -> Rows:
@@ -196,9 +190,16 @@ def _zone_names() -> list[str]:
     return sorted(zoneinfo.available_timezones())
 
 
-def keyword_rows(_: CatalogView) -> Rows:
+def keyword_rows(view: CatalogView) -> Rows:
     """Yield pg_get_keywords()."""
-    for name, code, category in sorted([(word.lower(), code, text) for words, code, text in _CATEGORIES for word in sorted(words)]):
+    keywords = view.postgres.keywords
+    categories = (
+        (keywords.unreserved, "U", "unreserved"),
+        (keywords.column_names, "C", "unreserved (cannot be function or type name)"),
+        (keywords.function_names, "T", "reserved (can be function or type name)"),
+        (keywords.reserved, "R", "reserved"),
+    )
+    for name, code, category in sorted([(word.lower(), code, text) for words, code, text in categories for word in sorted(words)]):
         is_bare = name.upper() not in LABELS_AFTER_AS
         label = "can be bare label" if is_bare else "requires AS"
         yield {"word": name, "catcode": code, "barelabel": is_bare, "catdesc": category, "baredesc": label}

@@ -4,7 +4,7 @@ Each is parsed when it first runs.  The variables that it names become its param
 """
 
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
 from functools import lru_cache, partial
 from operator import itemgetter
@@ -24,7 +24,7 @@ from dsdb.sql.routines.plpgsql.scopes import Reference, Scope
 from dsdb.sql.routines.plpgsql.variables import converted, read
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, to_standard
+from dsdb.sql.text.backslash_strings import StringRules
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, UNKNOWN, SqlType, row_of
 
 T = TypeVar("T")
@@ -210,18 +210,18 @@ def _is_number(parts: tuple[str, ...]) -> bool:
     return len(parts) == 1 and parts[0][:1] == "$" and parts[0][1:].isdecimal()
 
 
-def _parse_dynamic(text: str, is_cursor: bool, is_standard: bool) -> tuple[NestedStatement, ...]:
-    statements = nested_statements(text if is_standard else to_standard(text), is_variable=_is_number)
+def _parse_dynamic(text: str, is_cursor: bool, rules: StringRules) -> tuple[NestedStatement, ...]:
+    statements = nested_statements(rules.converted(text), is_variable=_is_number)
     return statements if is_cursor else tuple(map(for_variables, statements))
 
 
 _parse_short = lru_cache(maxsize=512)(_parse_dynamic)
 
 
-def dynamic_statements(text: str, settings: Mapping[str, str], is_cursor: bool) -> Awaitable[tuple[NestedStatement, ...]]:
+def dynamic_statements(text: str, rules: StringRules, is_cursor: bool) -> Awaitable[tuple[NestedStatement, ...]]:
     """Parse a text that a routine has computed.  Its parameters are `$1`, `$2` and so on.  is_cursor: a client may fetch its rows."""
     parse = _parse_short if len(text) <= SYNCHRONOUS_CHARS_MAX else _parse_dynamic
-    return in_time(text, partial(parse, text, is_cursor, settings[STANDARD_STRINGS] == "on"))
+    return in_time(text, partial(parse, text, is_cursor, rules))
 
 
 class DynamicQuery:
@@ -240,7 +240,8 @@ class DynamicQuery:
         given = {f"${number}": Parameter(*await value.value(run)) for number, value in enumerate(self._values, start=1)}
         line = f'SQL statement "{text}"'
         last = Prepared(None, (), line, ())
-        for statement in await _within(run, line, dynamic_statements(text, run.frame.execution.session.settings, self._is_cursor)):
+        rules = run.frame.execution.session.settings.string_rules
+        for statement in await _within(run, line, dynamic_statements(text, rules, self._is_cursor)):
             if missing := [name for name, *_ in statement.variables if name not in given]:
                 raise UndefinedParameterError(f"there is no parameter {missing[0]}")
             await last.run(run, 1)

@@ -261,7 +261,7 @@ def _failure(error: SqlError, query: str | None) -> Failure:
 
 
 async def _statements(execution: Execution, text: str, parameter_count: int) -> tuple[NestedStatement, ...]:
-    statements = await dynamic_statements(text, execution.session.settings, is_cursor=True)
+    statements = await dynamic_statements(text, execution.session.settings.string_rules, is_cursor=True)
     for (name,) in [name for statement in statements for name in statement.variables]:
         if int(name[1:]) > parameter_count:
             raise UndefinedParameterError(f"there is no parameter {name}")

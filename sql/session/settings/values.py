@@ -16,7 +16,7 @@ from dsdb.sql.functions.formats import formats_of
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.session.settings.kinds import SETTINGS
-from dsdb.sql.text.backslash_strings import STANDARD_STRINGS
+from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, StringRules
 from dsdb.sql.types.encodings import ClientEncoding, converting_encoding
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
 
@@ -104,8 +104,13 @@ class Settings(dict[str, str]):
         return POSTGRES_VERSIONS[self["postgres_version"]]
 
     @cached_property
+    def string_rules(self) -> StringRules:
+        """How the session reads backslashes in strings."""
+        return StringRules(self[STANDARD_STRINGS] == "on", self.postgres.has_vertical_tab)
+
+    @cached_property
     def has_plain_texts(self) -> bool:
-        """Whether the parser takes the client's texts as they are."""
+        """Whether the parser takes the client's texts as they are, unless they contain VERTICAL_TAB."""
         return self[STANDARD_STRINGS] == "on" and self["dialect"] == "postgresql"
 
     @cached_property

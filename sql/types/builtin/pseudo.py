@@ -1,4 +1,4 @@
-"""The types that only the signatures of functions have: void, trigger and the polymorphic ones."""
+"""The types that only the signatures of functions have: void, trigger, cstring and the polymorphic ones."""
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import TEXT, Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types
@@ -24,7 +24,15 @@ class _Void(_Pseudo):
         return ""
 
 
+class _CString(_Pseudo):
+    """A text for an input function.  These functions take TEXT, as in released versions, so it converts to that."""
+
+    def parse(self, text: str, type_: SqlType) -> str:
+        return text
+
+
 define_types(
+    _CString(TypeName.CSTRING, "cstring", "cstring 2275 1263 -2 P f c p 0 2292 2293 2500 2501"),
     _Void(TypeName.VOID, "void", "void 2278 0 4 P f i p 0 2298 2299 3120 3121"),
     _Pseudo(TypeName.TRIGGER, "trigger", "trigger 2279 0 4 P f i p 0 2300 2301 0 0"),
     _Polymorphic(TypeName.ANYELEMENT, "anyelement", "anyelement 2283 0 4 P f i p 0 2312 2313 0 0"),
@@ -39,4 +47,4 @@ define_types(
     _Polymorphic(TypeName.ANYCOMPATIBLERANGE, "anycompatiblerange", "anycompatiblerange 5080 0 -1 P f d x 0 5094 5095 0 0"),
     _Polymorphic(TypeName.ANYCOMPATIBLEMULTIRANGE, "anycompatiblemultirange", "anycompatiblemultirange 4538 0 -1 P f d x 0 4226 4227 0 0"),
 )
-define_casts(Cast(TypeName.VOID, TypeName.TEXT, CastContext.IMPLICIT))
+define_casts(Cast(TypeName.VOID, TypeName.TEXT, CastContext.IMPLICIT), Cast(TypeName.CSTRING, TypeName.TEXT, CastContext.IMPLICIT))

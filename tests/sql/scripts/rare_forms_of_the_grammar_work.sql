@@ -50,7 +50,7 @@ pg_get_viewdef
  SELECT t.id,
     "is"(t.id, 1) AS "is",
     (@ u."interval") AS size,
-    (NOT (t."regexp" ~ ALL ('{a,x}'::text[]))) AS other
+    (NOT (t.regexp ~ ALL ('{a,x}'::text[]))) AS other
    FROM (t
      JOIN t u USING (id) AS j);
 SELECT 1

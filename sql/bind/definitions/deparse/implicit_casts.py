@@ -23,15 +23,18 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, FunctionKind, choose
+from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, XmlCall, is_not_in, without_parentheses
 from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, find, find_all, walk
 from dsdb.sql.parse.type_names import KNOWN_TYPE, type_node
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.builtin.money import MONEY
 from dsdb.sql.types.builtin.xml import XML
+from dsdb.sql.types.function_names import INPUT_FUNCTIONS, OUTPUT_FUNCTIONS, SEND_FUNCTIONS, further_arguments
 from dsdb.sql.types.sql_type import (
     BIT,
     BOOL,
+    CSTRING,
     DOUBLE,
     INT,
     NUMERIC,
@@ -138,7 +141,8 @@ def _has_domain(node: exp.Expr) -> bool:
 
 def _convert(node: exp.Expr, type_: SqlType) -> None:
     """Cast a node, unless it has the type."""
-    if type_.is_pseudo or type_.is_unknown or (not _is_untyped(node) and _type(node) in (type_, UNKNOWN) and not _has_domain(node)):
+    has_type = not _is_untyped(node) and _type(node) in (type_, UNKNOWN) and not _has_domain(node)
+    if has_type or type_.is_unknown or (type_.is_pseudo and type_ != CSTRING):
         return
     cast = exp.Cast(to=_type_node(type_))
     node.replace(cast)
@@ -340,6 +344,8 @@ def _of_call(call: exp.Anonymous, names: Names) -> None:
     if number is not None:
         routine = names.catalog.routine_by_id(number)
         _of_arguments(arguments, () if routine is None else [each.type for each in routine.inputs])
+    elif call.name in INPUT_FUNCTIONS or call.name in OUTPUT_FUNCTIONS or call.name in SEND_FUNCTIONS:
+        _of_type_function(call, arguments)
     elif call.name in ("coalesce", "greatest", "least"):
         _unify(arguments, call)
     elif call.name == "nullif" and len(arguments) == 2:
@@ -357,6 +363,20 @@ def _of_call(call: exp.Anonymous, names: Names) -> None:
     elif call.name in BY_NAME and not call.name.startswith(("concat", "format")):
         for argument, wanted in zip(arguments, _argument_types(call.name, types)):
             _convert_operand(argument, wanted)
+
+
+def _of_type_function(call: exp.Anonymous, arguments: Sequence[exp.Expr]) -> None:
+    """Cast the arguments of an input, output or send function.  PostgreSQL has CSTRING where the binder has TEXT."""
+    if call.name in INPUT_FUNCTIONS:
+        _convert(_without_text_type(arguments[0]), CSTRING)
+        for argument, code in zip(arguments[1:], further_arguments(call.name.removesuffix("in"))):
+            _convert(argument, type_of_code(code))
+        return
+    wanted = OUTPUT_FUNCTIONS.get(call.name) or SEND_FUNCTIONS[call.name]
+    if _type(arguments[0]).is_numeric or _type(arguments[0]).is_text:
+        _convert(arguments[0], wanted)
+    if call.name in OUTPUT_FUNCTIONS:
+        ANNOTATION.set(call, Annotation(CSTRING))
 
 
 def _of_arguments(arguments: Sequence[exp.Expr], declared: Sequence[SqlType]) -> None:
