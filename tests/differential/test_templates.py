@@ -17,7 +17,7 @@ FORMATTED = (
     *(("timestamp '2024-01-01'", ""), ("timestamptz '2024-01-01'", ""), ("interval '1 day'", ""), ("timestamptz '2024-01-01'", "FMOF")),
     *(("time '01:00'", "SSSS"), ("interval '-150 years -5 mons 9 days -12:00'", "CC Y,YYY YY Q DDD WW W HH12 J IYYY IW IDDD")),
 )
-ZONES = ("-1.5", "x y+3", "5:3", "a3b", "<a>25<b>,J60,300/-2", "CET-1CEST,M3.5.0,M10.5.0/3", "a1b,M10.1.0,M3.1.0")
+ZONES = ("-1.5", "5 hours", "x y+3", "5:3", "a3b", "<a>25<b>,J60,300/-2", "CET-1CEST,M3.5.0,M10.5.0/3", "a1b,M10.1.0,M3.1.0")
 SESSION_ZONES = ("GMT", "0", "0.168", "a0", "é1")
 MOMENT = "timestamptz '2024-07-15 10:00+00'"
 

@@ -45,7 +45,7 @@ def test_a_truncated_hour_keeps_its_offset_where_clocks_are_turned_back() -> Non
     assert truncate_in("day", second, "Europe/Berlin") == utc("2020-10-25 00:00+02")
 
 
-@pytest.mark.parametrize("name", ["", "Mars", "../../etc/passwd", "Europe", "GMT+1000", "5 hours"])
+@pytest.mark.parametrize("name", ["", "Mars", "../../etc/passwd", "Europe", "GMT+1000"])
 def test_other_names_are_refused(name: str) -> None:
     assert named_zone(name) is None
     with pytest.raises(InvalidParameterError, match="not recognized"):
