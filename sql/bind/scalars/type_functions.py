@@ -17,7 +17,7 @@ from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.function_names import INPUT_FUNCTIONS, OUTPUT_FUNCTIONS, SEND_FUNCTIONS, further_arguments
-from dsdb.sql.types.sql_type import BOOL, INT, RECORD, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BOOL, INT, RECORD, REGTYPE, TEXT, SqlType, array_of
 from dsdb.sql.types.type_ids import TYPE_IDS
 from dsdb.sqlglot_copy import exp
 
@@ -57,7 +57,7 @@ def _named_result(node: exp.Expr, written: exp.Expr, oid: Scalar, binder: Binder
     """Return the result of an input function for all arrays, enums, ranges or rows.  written, oid: its second argument."""
     while isinstance(written := without_parentheses(written), exp.Cast) and not written.this.is_string:
         written = written.this
-    if isinstance(written, exp.Cast) and type_from(written.to, binder.context.find_type).name is TypeName.REGTYPE:
+    if isinstance(written, exp.Cast) and type_from(written.to, binder.context.find_type) == REGTYPE:
         named = type_from(parse_type(written.this.name), binder.context.find_type)
     else:
         named = _type_of_oid(_constant(node, oid, "type"), binder)

@@ -12,11 +12,10 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import NamedTuple
 
-from dsdb.large_imports import deferrable_pattern
+from dsdb.large_imports import deferrable_imports, deferrable_pattern
 from dsdb.sql.errors import InvalidDatetimeError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.times.interval_words import INTERVAL_WORDS, interval_fields
 from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of, once
@@ -32,6 +31,9 @@ from dsdb.sql.types.times.calendar import (
     iso_week,
 )
 from dsdb.storage.datum import DAY_MICROSECONDS, Interval
+
+with deferrable_imports():
+    from dsdb.sql.functions.times.interval_words import INTERVAL_WORDS, interval_fields
 
 _MONTHS = ("January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December")
 _DAYS = ("Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday")

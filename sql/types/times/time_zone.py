@@ -15,6 +15,7 @@ import datetime
 import zoneinfo
 from functools import lru_cache
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.text.characters import ascii_lower, ascii_upper
 from dsdb.sql.types.times.calendar import (
@@ -24,9 +25,11 @@ from dsdb.sql.types.times.calendar import (
     civil_from_days,
     is_infinite_timestamp,
 )
-from dsdb.sql.types.times.posix_zones import LocalTime, SummerRules, changes_around, read_zone
 from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED
 from dsdb.storage.datum import DAY_MICROSECONDS
+
+with deferrable_imports():
+    from dsdb.sql.types.times.posix_zones import LocalTime, SummerRules, changes_around, read_zone
 
 _CYCLE = 146_097 * DAY_MICROSECONDS
 """The calendar repeats after 400 years."""
