@@ -96,6 +96,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.storage",), "bytes and versions; knows nothing above"),
     (("dsdb.scheduler",), "decides when long work runs, in every layer"),
     (("dsdb.timeline",), "all layers mark what a statement waits for"),
+    (("dsdb.chance",), "random numbers apart from those of the program"),
     (("dsdb.sqlglot_copy", "dsdb.large_imports"), "these load the modules of sqlglot and of a node"),
 )
 """Layers from top to bottom, with reasons.  A module imports lower layers only, and no other room of its own layer."""

@@ -14,12 +14,12 @@ elsewhere from the client's machine, so its session is used only if it has the i
 """
 
 import itertools
-import random
 import time
 from typing import Any
 
 import msgspec
 
+from dsdb.chance import CHANCE
 from dsdb.driver.failover.restoring import run_on_wire
 from dsdb.driver.io import Io
 from dsdb.driver.target import KnownNodes, Target
@@ -86,10 +86,10 @@ def ordered(target: Target) -> list[tuple[str, int]]:
         return hosts[turn:] + hosts[:turn]
     if target.load_balance == "weighted":
         # Sort by exponentially distributed times with the weights as rates (Efraimidis and Spirakis, 2006).
-        waits = {at: random.expovariate(weight) if weight else float("inf") for at, weight in enumerate(target.weights)}
-        return [hosts[at] for at in sorted(waits, key=lambda at: (waits[at], random.random()))] + learned
+        waits = {at: CHANCE.expovariate(weight) if weight else float("inf") for at, weight in enumerate(target.weights)}
+        return [hosts[at] for at in sorted(waits, key=lambda at: (waits[at], CHANCE.random()))] + learned
     if target.load_balance != "first":
-        random.shuffle(hosts)
+        CHANCE.shuffle(hosts)
     return hosts
 
 

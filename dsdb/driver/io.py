@@ -4,12 +4,12 @@ BlockingIo                          blocks the thread
 `dsdb.driver.aio.greenlets.AsyncIo`  lets an event loop run other tasks
 """
 
-import random
 import socket
 import time
 from collections.abc import Callable
 from typing import Protocol, TypeVar
 
+from dsdb.chance import CHANCE
 from dsdb.errors import Error, OperationalError
 
 T = TypeVar("T")
@@ -62,7 +62,7 @@ class Backoff:
     def fail(self) -> float:
         """Double the pauses, and return one in seconds."""
         self._bound_s, self._failed_at = min(2 * self._bound_s or self._first_s, PAUSE_MAX_S), time.monotonic()
-        return random.uniform(0, self._bound_s)
+        return CHANCE.uniform(0, self._bound_s)
 
     def succeed(self) -> None:
         """Halve the pauses.  An overloaded node still serves some attempts, so one success does not end them."""
@@ -70,7 +70,7 @@ class Backoff:
 
     def wait(self, io: Io) -> None:
         """Sleep for what is left of a pause since the last failure."""
-        if self._bound_s and (left_s := self._failed_at + random.uniform(0, self._bound_s) - time.monotonic()) > 0:
+        if self._bound_s and (left_s := self._failed_at + CHANCE.uniform(0, self._bound_s) - time.monotonic()) > 0:
             io.sleep(left_s)
 
     def attempt(self, io: Io, connect: Callable[[], T]) -> T:

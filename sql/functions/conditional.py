@@ -1,12 +1,12 @@
 """GREATEST, LEAST and NULLIF, which take any type, and a few functions without another category, such as random()."""
 
-import random
 import time
 import uuid
 from collections.abc import Callable, Sequence
 from functools import reduce
 from typing import Any
 
+from dsdb.chance import CHANCE
 from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
@@ -66,7 +66,7 @@ def _duckdb_nullif(call: PrintedCall) -> str:
 
 def random_uuid() -> bytes:
     """Return a UUID of version 4."""
-    return uuid.UUID(int=random.getrandbits(128), version=4).bytes
+    return uuid.UUID(int=CHANCE.getrandbits(128), version=4).bytes
 
 
 def _type_name(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], str]:
@@ -97,7 +97,7 @@ define("greatest(any...) -> any", duckdb=_duckdb_extreme("greatest", max), evalu
 define("least(any...) -> any", duckdb=_duckdb_extreme("least", min), evaluate=_extreme(min), typed=True, strict=False)
 define("nullif(any, any) -> any", duckdb=_duckdb_nullif, evaluate=_nullif, typed=True, strict=False)
 for _name, _type, _duckdb, _draw in (
-    ("random", "float8", "random()", random.random),
+    ("random", "float8", "random()", CHANCE.random),
     ("gen_random_uuid", "uuid", "uuid()", random_uuid),
     ("clock_timestamp", "timestamptz since=2", "CAST(get_current_timestamp() AS TIMESTAMPTZ)", lambda: time.time_ns() // 1000),
 ):

@@ -6,10 +6,10 @@ Invariants:
 - The UUIDs of version 7 that a process makes with the same shift increase, even if its clock stands still or steps back.
 """
 
-import random
 import threading
 import time
 
+from dsdb.chance import CHANCE
 from dsdb.sql.errors import DatetimeOverflowError
 from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.conditional import random_uuid
@@ -47,7 +47,7 @@ def _of_time(shift: Interval | None = None) -> bytes:
     if not 0 <= milliseconds < 1 << 48:
         raise DatetimeOverflowError("timestamp out of range for UUID version 7", detail="It has the years from 1970 to 10889.")
     fraction = (rest * 1_000 + nanoseconds) * 4_096 // 1_000_000
-    return (milliseconds << 80 | 7 << 76 | fraction << 64 | 2 << 62 | random.getrandbits(62)).to_bytes(16)
+    return (milliseconds << 80 | 7 << 76 | fraction << 64 | 2 << 62 | CHANCE.getrandbits(62)).to_bytes(16)
 
 
 def _recorded_of_time(*shift: Interval) -> bytes:

@@ -1,12 +1,12 @@
 """The functions with effects (`dsdb.sql.functions.sessions.effects`), which the row executor awaits for each row."""
 
-import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
 import trio
 
+from dsdb.chance import CHANCE
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import AWAITED_READS, COLUMN_NUMBER, LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
@@ -71,7 +71,7 @@ async def _set_seed(execution: Execution, seed: float) -> str:
 
 async def _seeded_random(execution: Execution) -> float:
     values = execution.session.random_values
-    return random.random() if values is None else values.draw()
+    return CHANCE.random() if values is None else values.draw()
 
 
 async def _cursor_key(execution: Execution, name: str | None, table_id: int, table: str, place: int) -> Datum:

@@ -20,7 +20,7 @@ def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Record the longest possible length of each pause."""
     found: list[float] = []
     monkeypatch.setattr(io, "time", SimpleNamespace(sleep=found.append, monotonic=float))
-    monkeypatch.setattr(io, "random", SimpleNamespace(uniform=max))
+    monkeypatch.setattr(io, "CHANCE", SimpleNamespace(uniform=max))
     monkeypatch.setattr(AsyncIo, "sleep", lambda _, seconds: found.append(seconds))
     return found
 

@@ -1,7 +1,6 @@
 """The driver against sessions on a real socket."""
 
 import gc
-import random
 import socket
 import struct
 import subprocess
@@ -16,6 +15,7 @@ import pyarrow as pa
 import pytest
 
 import dsdb
+from dsdb.chance import CHANCE
 from dsdb.driver import results
 from dsdb.driver.connection import Connection
 from dsdb.driver.hosts import ordered
@@ -370,7 +370,7 @@ def test_round_robin_and_least_loaded_balance_sessions(node: Node) -> None:
 def test_weighted_load_balancing_obeys_the_weights(node: Node, closed_port: str) -> None:
     hosts = tuple((f"h{number}", 1) for number in range(4))
     target = Target(hosts=hosts, load_balance="weighted", weights=(3.0, 1.0, 0.0, 0.0))
-    random.seed(7)
+    CHANCE.seed(7)
     orders = [ordered(target) for _ in range(2_000)]
     assert all(sorted(order) == sorted(hosts) and set(order[2:]) == set(hosts[2:]) for order in orders)
     assert 0.70 < sum(order[0] == hosts[0] for order in orders) / len(orders) < 0.80

@@ -12,6 +12,7 @@ Not modelled: full socket buffers, reads from the disk, and further cores.  The 
 import gc
 import heapq
 import importlib
+import importlib.util
 import itertools
 import math
 import random
@@ -65,6 +66,8 @@ def make_repeatable(seed: int) -> None:
     open_files.is_reserved = lambda _: False  # virtual sockets are no files
     gc.disable()
     random.seed(seed)
+    if importlib.util.find_spec("dsdb.chance"):  # older versions use `random`
+        importlib.import_module("dsdb.chance").CHANCE.seed(seed)
     time.perf_counter = time.thread_time = meter.now
     importlib._bootstrap._find_and_load = import_for_free
     trio_threads.start_thread_soon = _run_without_a_thread

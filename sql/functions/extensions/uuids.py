@@ -1,9 +1,9 @@
 """The functions of uuid-ossp.  A UUID of version 1 has a random multicast address in place of the machine's."""
 
-import random
 import time
 import uuid
 
+from dsdb.chance import CHANCE
 from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.conditional import random_uuid
 from dsdb.sql.functions.python_udfs import define_volatile_udf
@@ -24,7 +24,7 @@ _CONSTANTS = {
 def _of_time() -> bytes:
     ticks = time.time_ns() // 100 + TICKS_BEFORE_1970
     clock = (ticks & 0xFFFF_FFFF) << 32 | (ticks >> 32 & 0xFFFF) << 16 | ticks >> 48
-    return uuid.UUID(int=clock << 64 | random.getrandbits(64) | _MULTICAST, version=1).bytes
+    return uuid.UUID(int=clock << 64 | CHANCE.getrandbits(64) | _MULTICAST, version=1).bytes
 
 
 def _of_name_by_md5(space: bytes, name: str) -> bytes:

@@ -10,12 +10,12 @@ Invariants:
 Not here: what the functions return (`dsdb.sql.pg_catalog.functions.by_name`).
 """
 
-import random
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
+from dsdb.chance import CHANCE
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.registry import Volatility, define
@@ -42,7 +42,7 @@ class Caller:
     def __init__(self) -> None:
         self.reader: CatalogReader | None = None
         # Numbers of different nodes differ too.
-        self.number = random.getrandbits(62)
+        self.number = CHANCE.getrandbits(62)
         _callers[self.number] = self
 
 
