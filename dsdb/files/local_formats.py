@@ -85,7 +85,7 @@ def whole_numbers(texts: "pa.Array", options: FileOptions, *, are_lists: bool) -
 
 def _without_exponent(text: str) -> str:
     number = Decimal(text) if _EXPONENT.fullmatch(text) else None
-    return str(int(number)) if number is not None and abs(number) < 10**15 and number == int(number) else text
+    return str(int(number)) if number is not None and number.copy_abs() < 10**15 and number == int(number) else text
 
 
 def dates(texts: "pa.Array", order: str) -> "pa.Array":

@@ -207,6 +207,6 @@ def _as_doubles(numbers: pa.Array) -> pa.Array:
     # Arrow's own cast of a decimal may miss the nearest double.
     texts = numbers.cast(pa.string())
     for text in texts.filter(pc.greater(pc.binary_length(texts), _DOUBLE_DIGITS)).unique().to_pylist():
-        if Decimal(text) not in (Decimal(repr(float(text))), Decimal(float(text))):
+        if Decimal(text) not in (Decimal(repr(float(text))), Decimal.from_float(float(text))):
             raise ValueError(f"{text} has too many digits")
     return texts.cast(pa.float64())

@@ -14,6 +14,7 @@ Invariants:
 """
 
 import atexit
+import decimal
 import os
 import secrets
 import threading
@@ -126,6 +127,9 @@ class EmbeddedNode:
         atexit.unregister(self.stop)
 
     def _run(self) -> None:
+        # A new thread would take the program's `decimal.DefaultContext`.  The node's tasks inherit this one, which is Python's default.
+        traps = [decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow]
+        decimal.setcontext(decimal.Context(28, decimal.ROUND_HALF_EVEN, -999_999, 999_999, capitals=1, clamp=0, traps=traps))
         try:
             trio.run(self._main)
         except BaseException as error:  # the root of the thread: __init__ raises it to the caller

@@ -24,6 +24,7 @@ RETRY_S = 0.01
 _UNSAFE_MODULES = (
     "importlib",
     "_frozen_importlib",
+    "dsdb.sqlglot_copy",
     "logging",
     "threading",
     "weakref",

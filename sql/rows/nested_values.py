@@ -17,6 +17,7 @@ import pyarrow as pa
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.rows.nested_leaves import parts_of, with_parts
+from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.datum import DAY_MICROSECONDS
@@ -85,7 +86,7 @@ def json_text(value: Any) -> str:
             raise ValueError("an object has the same key twice")
         return "{" + ", ".join(f"{json.dumps(key)}: {json_text(item)}" for key, item in members.items()) + "}"
     if isinstance(value, pa.MonthDayNano):
-        return json.dumps(f"{value.months} mons {value.days} days {Decimal(value.nanoseconds).scaleb(-9):f} seconds")
+        return json.dumps(f"{value.months} mons {value.days} days {Decimal(value.nanoseconds).scaleb(-9, EXACT):f} seconds")
     if isinstance(value, list | tuple):
         return "[" + ", ".join(map(json_text, value)) + "]"
     if value is None or type(value).__name__ in ("NAType", "NaTType"):
@@ -99,13 +100,13 @@ def _scalar_text(value: Any) -> str:
         case bool():
             return "true" if value else "false"
         case float() if not math.isfinite(value):
-            return str(Decimal(value))
+            return str(Decimal.from_float(value))
         case str() | int() | float() | Decimal() | uuid.UUID() | np.integer():
             return str(value)
         case datetime.date() | datetime.time():
             return value.isoformat()
         case datetime.timedelta():
-            return f"{value.days} days {Decimal(value.seconds) + Decimal(value.microseconds).scaleb(-6):f} seconds"
+            return f"{value.days} days {value.seconds}.{value.microseconds:06} seconds"
         case bytes():
             return "\\x" + value.hex()
     raise ValueError(f"a value of type {type(value).__name__} has no form in JSON")
