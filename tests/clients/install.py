@@ -1,4 +1,4 @@
-"""Installs the programs that tests use and that are no Python packages, as far as this machine lets it.
+"""Installs the programs that tests use and that do not belong in the virtual environment, as far as this machine lets it.
 
 python -m tests.clients.install [--long]        --long: also those that only the long tests use
 
@@ -6,6 +6,7 @@ Debian's packages need root, and npm's go to the virtual environment.  Tests ski
 services of newly installed packages are stopped and disabled.
 """
 
+import importlib.metadata
 import os
 import shutil
 import subprocess
@@ -52,6 +53,17 @@ def main() -> None:
     if shutil.which("npm") and not (NODE_MODULES / "pg-cursor").exists():
         _run("npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(NODE_MODULES.parent), "pg", "pg-cursor")
     find_newer(installs="--long" in sys.argv[1:])
+    find_compiled_sqlglot(installs=True)
+
+
+def find_compiled_sqlglot(*, installs: bool = False) -> Path | None:
+    """Return a folder for Python's path with sqlglot and sqlglotc, which only some tests may see.  installs: get them with pip."""
+    version = importlib.metadata.version("sqlglot")
+    folder = ROOT / "build" / f"sqlglotc-{version}-{sys.implementation.cache_tag}"
+    if installs and not folder.exists():
+        options = ("--quiet", "--no-deps", "--only-binary", ":all:", "--target", str(folder))
+        _run(sys.executable, "-m", "pip", "install", *options, f"sqlglot=={version}", f"sqlglotc=={version}")
+    return folder if folder.exists() else None
 
 
 def find_newer(*, installs: bool = False) -> Path | None:
