@@ -140,6 +140,13 @@ def test_other_libraries_read_a_cursor(connection: Connection) -> None:
         reader.read_all()
 
 
+def test_a_cursor_for_frames_tells_whether_it_has_a_result(connection: Connection) -> None:
+    with connection.frames.cursor() as cursor:
+        assert cursor.description is None
+        cursor.execute("SELECT 1 AS x")
+        assert [each[0] for each in cursor.description] == ["x"]
+
+
 def test_an_ingested_cursor_keeps_all_digits(connection: Connection) -> None:
     query = "SELECT n / 3.0 AS x FROM generate_series(1, 300) n"
     connection.cursor().adbc_ingest("thirds", connection.execute(query))

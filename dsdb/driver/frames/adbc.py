@@ -188,12 +188,18 @@ class FramesConnection(AdbcConnection):
 
 
 class _FramesCursor:
-    """The methods of a cursor that pandas uses."""
+    """The methods of a cursor that pandas and notebooks use."""
 
     def __init__(self, cursor: Any) -> None:
         self.execute, self.adbc_ingest, self.close = cursor.execute, cursor.adbc_ingest, cursor.close
         self.fetch_arrow_table = cursor.arrow_for_pandas
         self.fetch_record_batch = partial(cursor.natural_reader, for_pandas=True)
+        self._cursor = cursor
+
+    @property
+    def description(self) -> Any:
+        """The columns of the result.  Without them, marimo takes a query for a statement that returns no rows."""
+        return self._cursor.description
 
     def __enter__(self) -> "_FramesCursor":
         return self
