@@ -10,6 +10,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InvalidCatalogNameError, WrongObjectTypeError
 from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.text.backslash_strings import StringRules
 from dsdb.sql.types.styles.formats import Formats
 
 if TYPE_CHECKING:
@@ -26,6 +27,10 @@ class SessionSettings(Protocol):
     @property
     def formats(self) -> Formats:
         """The formats that they give to values."""
+
+    @property
+    def string_rules(self) -> StringRules:
+        """How the session reads backslashes in strings."""
 
     @property
     def is_xmin_xid(self) -> bool:

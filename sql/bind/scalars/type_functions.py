@@ -69,7 +69,9 @@ def _named_result(node: exp.Expr, written: exp.Expr, oid: Scalar, binder: Binder
 
 def _type_of_oid(oid: int, binder: Binder) -> SqlType:
     names = binder.context.names
-    found = next((SqlType(name) for name, known in TYPE_IDS.items() if known == oid), None) or (names and names.type_by_oid(oid))
+    found = next((SqlType(name) for name, known in TYPE_IDS.items() if known == oid), None)
+    if found is None and names is not None:
+        found = names.type_by_oid(oid)
     if found is None:
         raise UndefinedObjectError(f"type with OID {oid} does not exist")
     return found
