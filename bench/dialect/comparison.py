@@ -86,6 +86,7 @@ def _is_same(one: Any, other: Any) -> bool:
         return list(one) == list(other) and all(map(_is_same, one.values(), other.values()))
     if isinstance(one, float) and isinstance(other, float):
         return math.isclose(one, other, rel_tol=1e-12, abs_tol=1e-14) or (math.isnan(one) and math.isnan(other))
-    if (one, other) == ("nan", "-nan"):  # the sign depends on the processor
-        return True
+    if isinstance(one, str) and isinstance(other, str):
+        # The sign of a NaN depends on the processor.
+        return one in (other, re.sub("(?i)-(?=nan)", "", other))
     return bool(one == other) and (type(one) is type(other) or (type(one), type(other)) == (Decimal, int))

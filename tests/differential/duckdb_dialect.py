@@ -9,6 +9,7 @@ import re
 import sys
 import time
 from collections import Counter
+from datetime import date, timedelta
 from random import Random
 
 import click
@@ -31,11 +32,13 @@ INSERT INTO t VALUES
 CREATE TABLE u (g int, i int, "W" text);
 INSERT INTO u VALUES (1, 3, 'p'), (1, -8, 'q'), (2, 1, 'p'), (2, NULL, 'r'), (NULL, 0, NULL), (10, 2, 'Z')
 """
+ROWS_SEEDS = 50
+"""So many seeds share their random rows."""
 _LEAVES = {
     "int": "i; i; g; id; b; 0; 1; 2; -2; 10",
     "small": "i; g; 0; 1; 2; -1; -3; 20",
     "decimal": "n; n; 1.5; -0.25",
-    "double": "x; x; 1e15; 2.5e0",
+    "double": "x; x; x; 1e15; 2.5e0; 2.675e0; 0.15e0",
     "text": "s; s; s; 'a'; ','; ''",
     "date": "d; d; DATE '2024-01-01'",
     "stamp": "ts; ts; d; TIMESTAMP '2020-05-31 10:00:00'",
@@ -81,7 +84,8 @@ _BRANCHES = {
     "int": """<int> + <int>; <int> - <int>; <int> * <small>; <int> // <int>; <int> % <int>; - <int>; <number>::bigint; <bool>::int;
         round(<int>, <digits>); date_part('<field>', <stamp>); date_diff('<part>', <stamp>, <stamp>); <list>[<small>];
         TRY_CAST(<text> AS int); list_sum(<list>); list_count(<list>); nullif(<int>, <number>); (SELECT max(i) FROM u WHERE u.g = t.g);
-        <int> & <int>; <date> - <date>; <int> << <digits>; <int> >> <small>; ~ <int>; list_reduce([1] || <list>, lambda p, q: p * 2 - q)""",
+        <int> & <int>; <date> - <date>; yearweek(<stamp>);
+        <int> << <digits>; <int> >> <small>; ~ <int>; list_reduce([1] || <list>, lambda p, q: p * 2 - q)""",
     "decimal": """<decimal> * <decimal>; <decimal> - <int>; <decimal> % <decimal>; round(<decimal>, <digits>); floor(<decimal>);
         abs(<decimal>); <number>::decimal(18, 2); coalesce(<decimal>, <int>); if(<bool>, <int>, <decimal>); trunc(<decimal>)""",
     "double": """<number> / <number>; <number> / <number>; <double> // <number>; <double> + <number>; <number> ** 2;
@@ -172,6 +176,22 @@ def query_of(seed: int) -> str:
     return text
 
 
+def random_rows(seed: int) -> str:
+    """Return statements that give the table t other values.  Those of `i` and `x` differ between rows, because queries sort by them."""
+    random, changes = Random(f"rows {seed}"), []
+    for key, small, units in zip((1, 2, 3, 5, 6, 7), random.sample(range(-12, 13), 6), random.sample(range(-999, 999), 6)):
+        day = date(1890, 1, 1) + timedelta(random.choice([random.randrange(60_000), random.randrange(48_000, 50_000)]))
+        clock = random.choice(["00:00:00", "23:59:59.999999", "12:00:00.0005", f"{random.randrange(24)}:{random.randrange(10, 60)}:07.5"])
+        text = "".join(random.choices(["a", "b", "l", "A", " ", ",", "1", "-", ".", "é", "İ", "%", "''", "\n"], k=random.randrange(6)))
+        items = ", ".join(random.choices(["NULL", "0", "1", "-4", "10"], k=random.randrange(5)))
+        changes.append(
+            f"UPDATE t SET i = {small}, b = {random.randint(-(10 ** random.randrange(13)), 999)}, n = {random.randint(-99999, 99999)}e-2, "
+            f"x = {units}5e-{random.randint(1, 4)}, s = '{text}', d = '{day}', ts = '{day + timedelta(small * 15)} {clock}', "
+            f"l = ARRAY[{items}]::int[] WHERE id = {key}"
+        )
+    return ";".join(changes)
+
+
 def read_of(seed: int) -> str:
     """Generate a query by the rules READS."""
     random, text = Random(seed), "<read>"
@@ -191,9 +211,12 @@ def fault_on_sources(places: Sources, seed: int) -> str | None:
 @click.option("--seed", default=0, help="That of the first query.")
 def main(minutes: float, seed: int) -> None:
     end, counts = time.monotonic() + 60 * minutes, Counter[str]()
-    with pair(TABLES) as both, sources(both) as places:
+    with pair(TABLES) as both, pair(TABLES) as other_rows, sources(both) as places:
         for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(seed)):
-            verdict, reason = both.compare(query_of(number))
+            if number == seed or number % ROWS_SEEDS == 0:
+                for connection in other_rows:
+                    connection.execute(random_rows(number // ROWS_SEEDS))
+            verdict, reason = (other_rows if number % 4 > 1 else both).compare(query_of(number))
             counts[verdict.value] += 1
             if verdict is Verdict.OTHER:
                 print(f"seed {number}: {query_of(number)}\n    {reason}")

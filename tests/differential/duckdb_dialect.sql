@@ -46,3 +46,9 @@ PRAGMA table_info('c')
 CREATE MACRO above(g, step := 1) AS TABLE FROM u WHERE u.g > g + step; SET VARIABLE low = 1; FROM above(getvariable('low'))
 SELECT count(j->'a') AS n, list_string_agg([1, 2]) AS s, MAP(['a'], [1]) AS m, [{a: 1}, {a: NULL}, NULL] AS l FROM (SELECT '{"a": 1}' AS j)
 PIVOT t ON g USING regr_sxx(n, id / i) GROUP BY f
+SELECT round(v, 2), round(v, 1), round(v * 1e3, -1), round(v * 1e14, 2), round(v, 25), round(v::float, 2) FROM (SELECT (range * 10 + 5) / 1000 AS v FROM range(-300, 300, 7))
+SELECT round(2.675e0, 2), round(random() * 0 + 1.005, 2), round('inf'::double, -1), round('nan'::double, 1), round(1e300, 20), round(0.125e0, 2)
+SELECT year(v), isoyear(v), v::text, (v + INTERVAL 1 HOUR)::text, date_diff('month', v, DATE '0002-01-01') FROM (SELECT DATE '0001-01-01' - 400 AS v)
+CREATE TABLE padded (a char(3), b character varying(3), c char); INSERT INTO padded VALUES ('a', 'b', 'cd'); FROM padded
+SELECT yearweek(v), strftime(v, '%Y %y %G') FROM (SELECT DATE '0001-01-01' - 4000 AS v UNION ALL SELECT DATE '2021-01-01')
+SELECT (-0.05)::decimal(2, 2) || '', [0.5::decimal(2, 2)]::text, 0.5::text

@@ -31,7 +31,9 @@ _TABLE = re.compile(
 )
 _COLUMN = re.compile(rf"\s*(?:add\s+(?:column\s+)?)?{_NO_COLUMN}(?!(?:if|add|column)\b)(?P<name>{MASKED_NAME})\s+", re.IGNORECASE)
 _NEW_TYPE = re.compile(rf"\s*alter\s+(?:column\s+)?{MASKED_NAME}\s+(?:set\s+data\s+)?type\s+", re.IGNORECASE)
-_TYPE = re.compile(rf"\b(?:{'|'.join(_TYPES)})\b(?!\s*(?:[(.]|precision\b))", re.IGNORECASE)
+_PADDED = r"(?:char|character|bpchar|nchar)\b(?!\s*(?:\.|varying\b))"
+"""The types that pad their texts, which DuckDB never does.  They become `varchar`."""
+_TYPE = re.compile(rf"\b(?:(?:{'|'.join(_TYPES)})\b(?!\s*(?:[(.]|precision\b))|{_PADDED})", re.IGNORECASE)
 _NESTED_TYPE = re.compile(r"(?:struct|map|union)\s*\(", re.IGNORECASE)
 _NEW_NAME = re.compile(rf"(rename\s+(?:column\s+)?{_NO_COLUMN}{MASKED_NAME}\s+to\s+)(\w+)", re.IGNORECASE)
 _LISTS = (
@@ -63,7 +65,7 @@ def adapted(text: str, translation: Translation) -> list[str]:
         table = schema_of_new_table(translation, is_temporary="temp" in head["options"].lower()) + table
     if not is_new and (renaming := _NEW_NAME.match(words, head.end())):
         return [text[: renaming.end(1)] + quoted_name(renaming[2]) + text[renaming.end() :]]
-    text = substituted(_TYPE, text, lambda found: _TYPES.get(found[0].lower()) if found.start() in places else None)
+    text = substituted(_TYPE, text, lambda found: _TYPES.get(found[0].lower(), "varchar") if found.start() in places else None)
     return [text, *[f"ALTER TABLE {table} RENAME COLUMN {name} TO {quoted_name(name)}" for name in names]]
 
 

@@ -73,6 +73,8 @@ _FIELDS = {
     "%-H": "FMHH24",
     "%-I": "FMHH12",
 }
+_EXACT_POWER_MAX = 22
+"""A double holds the powers of ten up to this one."""
 _CLASSES = {"d": "0-9", "w": "0-9A-Za-z_", "s": r" \t\n\f\r"}
 _PATTERN_PART = re.compile(r"\[\^?(?:\\.|[^]\[\\])+\]|\\.|\(\?:?|(?:[*+?]|\{\d+,?\d*\})\??|.", re.DOTALL)
 
@@ -148,14 +150,25 @@ def _round(value: Value, places: Value | None = None) -> Value:
             return value
         type_ = value.type if value.type in INTEGERS else f"DECIMAL(*,{max(digits, 0)})"
         return filled(f"round({{0}}, {digits})::{own_type(type_)}", type_, value)
-    number = argument(value, "DOUBLE")
-    if Has.VOLATILE in value.has:
-        return filled(f"round({{0}}::numeric, {digits})::float8", "DOUBLE", number)
-    there, back = ("*", "/") if digits >= 0 else ("/", "*")
-    units = filled(ROUNDED, "DOUBLE", filled(f"{{0}} {there} 1e{abs(digits)}::float8", "DOUBLE", number))
-    template = f"{{0}} {back} 1e{abs(digits)}::float8"
-    result = filled(template if digits >= 0 else f"CASE WHEN abs({{1}}) >= 'inf' THEN 0 ELSE {template} END", "DOUBLE", units, number)
+    result = _rounded_double(argument(value, "DOUBLE"), digits)
     return cast(result, "FLOAT") if value.type == "FLOAT" else result
+
+
+def _rounded_double(number: Value, digits: int) -> Value:
+    """Round the exact binary value, by which 2.675 is below the half.
+
+    Scaling by a power of ten may move a number onto a half, but never across one.  So only halves need DuckDB's own, slower function.
+    """
+    exact = native("round", "DOUBLE", number, Value(f"({digits})", "INTEGER"))
+    if Has.VOLATILE in number.has or abs(digits) > _EXACT_POWER_MAX:
+        return exact
+    if digits == 0:
+        return filled(ROUNDED, "DOUBLE", number)
+    there, back = ("*", "/") if digits > 0 else ("/", "*")
+    power = f"1e{abs(digits)}::float8"
+    units = f"({{0}} {there} {power})"
+    plain = f"CASE WHEN abs({units} - trunc({units})) = 0.5 THEN {{1}} ELSE round({units}) {back} {power} END"
+    return filled(f"CASE WHEN abs({{0}}) < 4e{15 - digits}::float8 THEN {plain} ELSE {{1}} END", "DOUBLE", number, exact)
 
 
 def _round_even(value: Value, places: Value) -> Value:
@@ -365,7 +378,14 @@ def _date_part(part: Value, value: Value) -> Value:
         name, value = _part(part), _moment(value)
     if name == "epoch":
         return filled("date_part('epoch', {0})", "DOUBLE", value)
+    if name in ("year", "isoyear") and value.type in MOMENTS:
+        return filled(f"{_year(name)}::bigint", "BIGINT", value)
     return filled(f"trunc(date_part('{name}', {{0}}))::bigint", "BIGINT", value)
+
+
+def _year(part: str = "year") -> str:
+    """Return the template of a year.  The one before the year 1 is 0 in DuckDB, and -1 in dsdb."""
+    return f"trunc(date_part('{part}', {{0}}) + 0.5::float8)"
 
 
 def _date_trunc(part: Value, value: Value) -> Value:
@@ -380,7 +400,7 @@ def _date_diff(part: Value, start: Value, end: Value) -> Value:
     name, ends = _part(part, [*_MONTHS, *_SECONDS]), [argument(each, "TIMESTAMP") for each in (end, start)]
     if name in ("day", "week"):
         return filled(f"({{0}}::date - {{1}}::date)::bigint / {1 if name == 'day' else 7}", "BIGINT", *ends)
-    months = f"(date_part('year', {{0}}) * 12 + date_part('month', {{0}}) - 1) / {_MONTHS.get(name)}"
+    months = f"({_year()} * 12 + date_part('month', {{0}}) - 1) / {_MONTHS.get(name)}"
     units = months if name in _MONTHS else f"extract(epoch FROM date_trunc('{name}', {{0}})) / {_SECONDS[name]}"
     return filled("{0} - {1}", "BIGINT", *[filled(f"floor({units})::bigint", "BIGINT", each) for each in ends])
 
@@ -402,7 +422,7 @@ def _time_bucket(width: Value, value: Value) -> Value:
     is_zoned = value.type == "TIMESTAMPTZ"
     template = "date_bin({1}, {0}, timestamp '2000-01-03')"
     if found[2] in _MONTHS:
-        months, since = int(found[1]) * _MONTHS[found[2]], "(date_part('year', {0}) - 2000) * 12 + date_part('month', {0}) - 1"
+        months, since = int(found[1]) * _MONTHS[found[2]], f"({_year()} - 2000) * 12 + date_part('month', {{0}}) - 1"
         template = f"timestamp '2000-01-01' + floor(({since}) / {months}) * interval '{months} months'"
     start = filled(template, "TIMESTAMP", _in_zone(string("UTC"), value) if is_zoned else _moment(value), argument(width, "INTERVAL"))
     return _in_zone(string("UTC"), start) if is_zoned else cast(start, value.type)
@@ -427,7 +447,18 @@ def _strftime(value: Value, format_: Value) -> Value:
         value, format_ = format_, value
     # Empty quotes keep two fields apart.
     own = '""'.join([_FIELDS.get(part, f'"{part}"') for part in _format_parts(format_, list(_FIELDS))])
-    return filled("to_char({0}, {1})", "VARCHAR", _moment(value), string(own or '""'))
+    moment = _moment(value)
+    text = filled("to_char({0}, {1})", "VARCHAR", moment, string(own or '""'))
+    if "YY" not in own or moment.type != "TIMESTAMP":
+        return text
+    # DuckDB writes a year before Christ with a minus.
+    early = native("strftime", "VARCHAR", moment, settled(format_))
+    return filled("CASE WHEN {0} < timestamp '0001-01-01' THEN {1} ELSE {2} END", "VARCHAR", moment, early, text)
+
+
+def _year_and_week(value: Value) -> Value:
+    year, week = [_date_part(string(part), argument(value, "TIMESTAMP")) for part in ("isoyear", "week")]
+    return filled("{0} * 100 + CASE WHEN {0} > 0 THEN {1} ELSE - {1} END", "BIGINT", year, week)
 
 
 def parsed_time(name: str, text: Value, format_: Value) -> Value:
@@ -503,6 +534,7 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
     "date": lambda value: cast(value, "DATE"),
     "dayname": lambda value: _strftime(value, string("%A")),
     "monthname": lambda value: _strftime(value, string("%B")),
+    "yearweek": _year_and_week,
     "time_bucket": _time_bucket,
     "timezone": _in_zone,
     "strftime": _strftime,

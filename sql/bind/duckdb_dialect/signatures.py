@@ -138,7 +138,6 @@ make_time (INT INT INT) TIME = make_time({0}, {1}, {2})
 make_timestamp (INT INT INT INT INT DOUBLE) TIMESTAMP = make_timestamp(CASE WHEN {0} < 0 THEN 0 ELSE {0} END, {1}, {2}, {3}, {4}, {5})
 to_timestamp (DOUBLE) TIMESTAMPTZ = to_timestamp({0})
 last_day (TIMESTAMP) DATE = (date_trunc('month', {0}) + interval '1 month')::date - 1
-yearweek (TIMESTAMP) BIGINT = date_part('isoyear', {0}) * 100 + date_part('week', {0})
 age (TIMESTAMP TIMESTAMP) INTERVAL = age({0}, {1})
 date_add (DATE INT) DATE = {0} + {1}
 make_timestamp (BIGINT) TIMESTAMP = timestamp '1970-01-01' + ({0} || ' microseconds')::interval

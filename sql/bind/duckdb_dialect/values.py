@@ -383,13 +383,17 @@ def _to_text(value: Value) -> Value:
     if value.kind == "DOUBLE":
         return filled(_DOUBLE_TEXT, "VARCHAR", value)
     if value.kind == "DATE":
-        return filled("to_json({0}) #>> '{{}}'", "VARCHAR", value)
+        return filled("replace(to_json({0}) #>> '{{}}', 'BC', '(BC)')", "VARCHAR", value)
     if value.kind in MOMENTS:
         # JSON has the ISO format under every DateStyle.
-        return filled("regexp_replace(replace(to_json({0}) #>> '{{}}', 'T', ' '), '([+-]..):00$', '\\1')", "VARCHAR", value)
+        text = filled("replace(regexp_replace(to_json({0}) #>> '{{}}', '(T.*) BC', ' (BC)\\1'), 'T', ' ')", "VARCHAR", value)
+        return filled("regexp_replace({0}, '([+-]..):00$', '\\1')", "VARCHAR", text)
     if value.kind == "LIST":
         item = filled(_ITEM_TEXT, "VARCHAR", cast(item_of(value), "VARCHAR"))
         return filled("'[' || array_to_string({0}, ', ', 'NULL') || ']'", "VARCHAR", mapped(value, item))
+    if re.fullmatch(r"DECIMAL\((\d+),\1\)", value.type):
+        # A type without digits before the point shows none.
+        return filled("replace({0}::text, '0.', '.')", "VARCHAR", _plain(value, value.type))
     if value.kind in (*EXACT, "BOOLEAN", "TIME", "UUID", "JSON") or not value.kind.isupper():
         return _plain(_plain(value, value.type) if value.kind == "DECIMAL" else value, "VARCHAR")
     if value.kind in ("FLOAT", "INTERVAL"):
