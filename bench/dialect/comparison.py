@@ -69,7 +69,14 @@ def answer_of(connection: Any, text: str, execute: Callable[[Any, str], Any] = _
     rows = [
         [json.loads(value) if flag and isinstance(value, str) else value for value, flag in zip(row, is_json)] for row in cursor.fetchall()
     ]
+    if text.startswith("SUMMARIZE"):
+        # It gives the results of additions as texts.
+        rows = [[_as_float(value) if name in ("avg", "std") else value for name, value in zip(names, row)] for row in rows]
     return [names, *(rows if _ORDERED.search(text) else sorted(rows, key=_sort_key))]
+
+
+def _as_float(text: str | None) -> float | str | None:
+    return float(text) if text is not None and re.fullmatch(r"-?\d+\.\d+(?:e[+-]\d+)?", text) else text
 
 
 def _sort_key(value: Any) -> Any:

@@ -41,7 +41,7 @@ from dsdb.driver.frames.data_frames import library
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import learn_nodes, open_wire
 from dsdb.driver.io import BLOCKING, Backoff, Io, is_overload
-from dsdb.driver.named_tables import MAY_NAME_FILE, push_down, with_files
+from dsdb.driver.named_tables import MAY_NAME_FILE, Session, push_down, with_files
 from dsdb.driver.notifications.waiting import Notifications
 from dsdb.driver.outcomes import (
     UNDONE,
@@ -488,8 +488,9 @@ class Connection(ConnectionExtensions, Notifications):
             if self.progress is not None:
                 self.progress(step, rows)
 
-        sql, files = with_files(sql, parameters, progress)
-        push_down(sql, parameters, tables)
+        session = Session(progress, self.run_statement, self._wire.welcome.hides_virtual)
+        sql, files = with_files(sql, parameters, session)
+        push_down(sql, parameters, tables, session)
         return sql, [*tables, *files]
 
     def _abandon_after(self, error: BaseException) -> None:

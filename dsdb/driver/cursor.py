@@ -156,7 +156,7 @@ class Cursor:
             return self
         if isinstance(parameters, (list, tuple)) and len(parameters) > ROWS_MAX:
             sql, parameters = with_table(self, sql, parameters)
-        given = with_variables(sql, self._table_names) if self._connection.is_embedded else ()
+        given = with_variables(sql, self._table_names, self._connection.run_statement) if self._connection.is_embedded else ()
         answer = self._answer = self._connection.run_statement(sql, parameters, given)
         self._take(answer.next_result())
         return self

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
     from dsdb.sql.rows.client_tables import Columns
+    from dsdb.sql.types.sql_type import Shape
 
 
 class Source(Protocol):
@@ -58,6 +59,7 @@ class Given:
 
     number: the position of the parameter, from 1.  If it is 0, the statement refers to the table by `name`.
     progress: called with the number of rows sent so far.  rows_max: the statement needs only so many; the rest is not read.
+    shapes, virtual: as in `TableInput`.
     """
 
     def __init__(
@@ -68,6 +70,8 @@ class Given:
         self.name = name
         self.progress = progress
         self.rows_max = rows_max
+        self.shapes: dict[str, Shape] = {}
+        self.virtual: tuple[str, ...] = ()
         # Whether reading has begun, and the number of rows in messages.
         self.is_begun = False
         self.rows = 0
@@ -75,7 +79,7 @@ class Given:
     def announced(self) -> TableInput:
         """Return the description of the table that goes with the statement."""
         columns = tuple(Column(name, sql_type) for name, sql_type in self.source.columns)
-        return TableInput(columns=columns, number=self.number, name=self.name)
+        return TableInput(columns=columns, number=self.number, name=self.name, shapes=self.shapes, virtual=self.virtual)
 
     @property
     def is_consumed(self) -> bool:

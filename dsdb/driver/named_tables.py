@@ -14,41 +14,43 @@ Invariants:
 import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from functools import cache, partial
 from itertools import accumulate
 from types import FrameType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dsdb.driver.giving import Given, Source
+from dsdb.driver.results import Answer, Inline
 from dsdb.driver.statement_text import value_of
 from dsdb.driver.tables import TableSource, is_table
 from dsdb.errors import OperationalError
-from dsdb.files.options import SUFFIXES, TEXT_FORMATS, reading_options
+from dsdb.files.options import SUFFIXES, TEXT_FORMATS
 from dsdb.large_imports import deferrable_imports, deferrable_pattern
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
+from dsdb.sql.types.sql_type import JSONB, Shape
 
 with deferrable_imports():
-    from dsdb.files.containers import files_in
+    from dsdb.files.json_shapes import json_shapes
     from dsdb.files.locations import Location, public_name
     from dsdb.files.predicate_pushdown import conditions_on
+    from dsdb.files.queried_files import Statement, queried_files
+    from dsdb.files.read_calls import ReadCall, calls_in
     from dsdb.files.row_files import reader_of
     from dsdb.files.text_rows import inferred_source
+    from dsdb.sql.rows.value_shapes import shape_of_arrow, shape_of_values
+    from dsdb.sql.text.dialects import follows_dialect
+    from dsdb.sql.text.names import quoted_name
 
 if TYPE_CHECKING:
     from dsdb.sql.parse.table_reads import TableRead, TableReads
 
-# These patterns search masked texts.
-_OPTION = deferrable_pattern(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")
-_FILE_CALL = re.compile(
-    rf"\bread_(?P<format>parquet|csv|json|arrow|xlsx)\s*\(\s*(?P<name>{MASKED_STRING})(?P<options>(?:{_OPTION.pattern})*)\s*\)",
-    re.IGNORECASE,
-)
 _EXTENSIONS = "|".join([suffix[1:] for suffix in (*SUFFIXES, ".zip")])
-MAY_NAME_FILE = re.compile(rf"[._](?i:(?<=read_)|(?<=\.)(?:{_EXTENSIONS})\b)")
+MAY_NAME_FILE = re.compile(rf"[._](?i:(?<=read_)|(?<=parquet_)|(?<=\.)(?:{_EXTENSIONS})\b)")
 """A fast test of each statement's text."""
 _FILE_NAME = deferrable_pattern(rf"\.(?:{_EXTENSIONS})(?:\.\w+)?(?:\?.*)?$", re.IGNORECASE)
+# These patterns search masked texts.
 _SOURCES_BEGIN = deferrable_pattern(r"\b(?i:from|using|table|desc|describe|summarize|unpivot|pivot(?:_wider|_longer)?)\b")
-_STRING_SOURCE = deferrable_pattern(rf"(?:{_SOURCES_BEGIN.pattern}|\bjoin|,)[\s(]*({MASKED_STRING})", re.IGNORECASE)
+_STRING_SOURCE = deferrable_pattern(rf"(?:{_SOURCES_BEGIN.pattern}|\bjoin|,)[\s(]*({MASKED_STRING}|\"#+\")", re.IGNORECASE)
 _AFTER_FROM = re.compile(rf"(?:{_SOURCES_BEGIN.pattern}|\bjoin|,)(?=[\s(]*({MASKED_NAME}))", re.IGNORECASE)
 _NAME = re.compile(MASKED_NAME)
 _NUMBERED = deferrable_pattern(r"(.+?)(?:_\d+)+")
@@ -61,84 +63,129 @@ SMALL_BYTES = 1 << 20
 """A smaller frame is sent whole, which costs less than parsing its statement."""
 INFERRED_BYTES_MAX, SAMPLE_ROWS = 256 << 20, 20_000
 """A query for the first rows of larger text files infers their types from those, and from at least so many."""
-_OPTION_ALIASES = {"delim": "delimiter", "sep": "delimiter", "nullstr": "null", "dateformat": "date_format", "decimal_separator": "decimal"}
+
+_Run = Callable[[str, Sequence[Any]], Answer]
 
 
-def with_files(sql: str, parameters: Sequence[Any] = (), progress: Callable[[str, int], None] = lambda *_: None) -> tuple[str, list[Given]]:
+class Session(NamedTuple):
+    """The connection's part.
+
+    progress: called with the present step and its rows so far; it may raise an error to stop.  run: runs a statement.
+    hides_virtual: as in `Welcome`.
+    """
+
+    progress: Callable[[str, int], None] = lambda *_: None
+    run: _Run | None = None
+    hides_virtual: bool = False
+
+    def reads_as_duckdb(self, sql: str) -> bool:
+        """Tell whether the node reads a statement in DuckDB's dialect.  Its reports lack what the open transaction has set."""
+        if self.run is None or not follows_dialect(sql.strip()):
+            return False
+        result = self.run("SELECT pg_catalog.current_setting('dialect', true)", ()).next_result()
+        assert isinstance(result, Inline), result
+        return bool(result.rows[0][0] == "duckdb")
+
+
+_NO_SESSION = Session()
+
+
+def with_files(sql: str, parameters: Sequence[Any] = (), session: Session = _NO_SESSION) -> tuple[str, list[Given]]:
     """Open the files that a statement reads in FROM.  Returns the statement with table names instead of calls, and the tables.
 
-    progress: called with the present step and its rows so far; it may raise an error to stop.  Raises DatabaseError.
+    Raises DatabaseError.
     """
-    calls: dict[str, re.Match[str]] = {}
-
-    def named(match: re.Match[str]) -> str:
+    calls: dict[str, ReadCall] = {}
+    text = sql
+    for start, end, call in reversed(list(calls_in(sql))):
         # Blanks within quotes stay, because they tell files apart.
-        call = substituted(_BLANKS, written(sql, match), lambda _: " ")
-        calls[call] = match
-        doubled = call.replace('"', '""')
-        return f'"{doubled}"'
-
-    text, paths = substituted(_FILE_CALL, sql, named), _file_names(sql)
+        name = substituted(_BLANKS, sql[start:end], lambda _: " ")
+        calls, text = {name: call, **calls}, text[:start] + quoted_name(name) + text[end:]
+    paths = _file_names(sql)
     if not calls and not paths:
         return sql, []
     tables = _tables_in(text, parameters)
-    wanted = {call: (value_of(written(sql, match, "name")), _options_in(sql, match)) for call, match in calls.items()}
     # Only the parser can tell a table from the string in IS DISTINCT FROM 'a.csv'.  Without a file, the string may name a stored table.
-    wanted |= {name: (name, {}) for name, read in tables.items() if read.is_unqualified_source and name in paths}
+    named = [name for name, read in tables.items() if read.is_unqualified_source and name in paths]
+    statement = Statement(set(_words_in(text)), cache(partial(session.reads_as_duckdb, text)), session.hides_virtual)
+    wanted = calls | {name: ReadCall([name], {}) for name in named if paths[name] or statement.is_duckdb()}
     given = []
-    for name, (path, options) in wanted.items():
-        read = tables[name]
+    for name, call in wanted.items():
         try:
-            source = _file_source(path, options, _columns_for(sql, read), read, parameters, progress)
-            if (checked := _checked(read, source)) != read:
-                read, source = checked, _file_source(path, options, None, checked, parameters, progress)
+            table = _FileTable(call, statement, parameters, session.progress)
+            given.append(table.given(name, _columns_for(text, tables[name]), tables[name]))
         except OperationalError as error:
             if name in calls or error.sqlstate != "58P01":
                 raise
-        else:
-            given.append(Given(source, name=name, progress=partial(progress, f"Reading {public_name(path)}"), rows_max=read.rows_max))
     return text, given
 
 
-def _file_names(sql: str) -> set[str]:
-    """Return the strings that look like names of files, and stand where a table might."""
+def _file_names(sql: str) -> dict[str, bool]:
+    """Return the names of files that stand where a table might, and whether each is a string.  Only DuckDB takes a quoted name too."""
     if len(sql) > QUERY_CHARS_MAX or (begin := _SOURCES_BEGIN.search(words := masked(sql))) is None:
-        return set()
-    strings = [value_of(written(sql, found, 1)) for found in _STRING_SOURCE.finditer(words, begin.start())]
-    return set(filter(_FILE_NAME.search, strings))
+        return {}
+    found = sorted((each[1][0] == "'", value_of(written(sql, each, 1))) for each in _STRING_SOURCE.finditer(words, begin.start()))
+    return {name: is_string for is_string, name in found if _FILE_NAME.search(name)}
 
 
-def _options_in(sql: str, call: re.Match[str]) -> dict[str, str]:
-    given = {each[1].lower(): each[3] or value_of(written(sql, each, 2)) for each in _OPTION.finditer(call.string, *call.span("options"))}
-    return {_OPTION_ALIASES.get(name, name): value for name, value in given.items()} | {"format": call["format"].lower()}
+class _FileTable:
+    """The files of one table in a statement.  All methods raise DatabaseError."""
+
+    def __init__(self, call: "ReadCall", statement: "Statement", parameters: Sequence[Any], progress: Callable[[str, int], None]) -> None:
+        self._files, self._options, self._virtual = queried_files(call, statement)
+        self._what = public_name(call.paths[0]) + " and other files" * (len(call.paths) > 1)
+        self._statement = statement
+        self._parameters = parameters
+        self._reading = partial(progress, f"Reading {self._what}")
+        self._inferring = partial(progress, f"Finding the types of {self._what}")
+
+    def given(self, name: str, columns: Sequence[str] | None, read: "TableRead") -> Given:
+        """Open the table.  columns: as `_columns_for` returns them."""
+        source = self._source(columns, read)
+        if (checked := _checked(read, source)) != read:
+            read, source = checked, self._source(None, checked)
+        table = Given(source, name=name, progress=self._reading, rows_max=read.rows_max)
+        table.virtual = self._virtual
+        nested = [name for name, type_ in source.columns if type_ == JSONB and name.lower() not in self._options.types]
+        if isinstance(source, TableSource):
+            table.shapes = _arrow_shapes(source)
+        elif nested and self._options.format == "jsonl" and self._statement.is_duckdb():
+            table.shapes = json_shapes(self._files, self._options, nested, self._sample_rows(read), self._inferring)
+        return table
+
+    def _sample_rows(self, read: "TableRead") -> int | None:
+        """Return how many rows of text files decide the types; None for all."""
+        return max(read.rows_max, SAMPLE_ROWS) if read.rows_max is not None and read.is_in_query and _are_large(self._files) else None
+
+    def _source(self, columns: Sequence[str] | None, read: "TableRead") -> Source:
+        files, options = self._files, self._options
+        if options.format in TEXT_FORMATS:
+            return inferred_source(files, options, columns, rows_min=self._sample_rows(read), progress=self._inferring)
+        conditions, rows = conditions_on(read, self._parameters), read.rows_max if read.is_in_query else None
+        source: TableSource | None = None
+        warnings: list[str] = []
+
+        def on_batch() -> None:
+            # Many schemas, or a condition, may leave nothing to send for a long time.
+            self._reading(0 if source is None else source.rows_sent)
+
+        reader = reader_of(files, options, columns=columns, conditions=conditions, on_batch=on_batch, warnings=warnings, rows_max=rows)
+        source = TableSource(reader, what=self._what)
+        source.warnings += warnings
+        return source
 
 
-def _file_source(
-    path: str,
-    given: dict[str, str],
-    columns: Sequence[str] | None,
-    read: "TableRead",
-    parameters: Sequence[Any],
-    progress: Callable[[str, int], None],
-) -> Source:
-    files, what = files_in(path), public_name(path)
-    options = reading_options(files[0], given)
-    rows = read.rows_max if read.is_in_query else None
-    if options.format in TEXT_FORMATS:
-        sample = max(rows, SAMPLE_ROWS) if rows is not None and _are_large(files) else None
-        return inferred_source(files, options, columns, rows_min=sample, progress=partial(progress, f"Finding the types of {what}"))
-    conditions = conditions_on(read, parameters)
-    source: TableSource | None = None
-    warnings: list[str] = []
+def _arrow_shapes(source: TableSource) -> "dict[str, Shape]":
+    return {name: shape_of_arrow(source.arrow_schema.field(name).type) for name, type_ in source.columns if type_ == JSONB}
 
-    def on_batch() -> None:
-        # Many schemas, or a condition, may leave nothing to send for a long time.
-        progress(f"Reading {what}", 0 if source is None else source.rows_sent)
 
-    reader = reader_of(files, options, columns=columns, conditions=conditions, on_batch=on_batch, warnings=warnings, rows_max=rows)
-    source = TableSource(reader, what=what)
-    source.warnings += warnings
-    return source
+def _add_shapes(table: Given, value: Any, sql: str, session: Session) -> None:
+    """Give a frame the types within its nested columns.  Those of the dicts in a frame of pandas depend on the values."""
+    assert isinstance(table.source, TableSource), table.source
+    table.shapes = _arrow_shapes(table.source)
+    with_dicts = [name for name, shape in table.shapes.items() if shape.kind == "scalar"]
+    if with_dicts and type(value).__module__.startswith("pandas") and session.reads_as_duckdb(sql):
+        table.shapes |= {name: shape_of_values(value[name].dropna().tolist()) for name in with_dicts if name in value}
 
 
 def _are_large(files: "Sequence[Location]") -> bool:
@@ -149,11 +196,12 @@ def _are_large(files: "Sequence[Location]") -> bool:
         return False  # reading them reports it
 
 
-def push_down(sql: str, parameters: Sequence[Any], given: Sequence[Given]) -> None:
-    """Reduce the large tables among a statement's parameters to the columns and rows that it needs."""
+def push_down(sql: str, parameters: Sequence[Any], given: Sequence[Given], session: Session) -> None:
+    """Add their shapes to the tables among a statement's parameters, and reduce large ones to the columns and rows that it needs."""
     tables: TableReads | None = None
     for each in given:
         source = each.source
+        _add_shapes(each, parameters[each.number - 1], sql, session)
         if not isinstance(source, TableSource) or (source.table is not None and source.table.get_total_buffer_size() < SMALL_BYTES):
             continue
         # The statements of `executemany` name all columns, and should not load the parser.
@@ -181,13 +229,14 @@ def _columns_for(sql: str, read: "TableRead") -> list[str] | None:
 
 def names_in(sql: str) -> list[str] | None:
     """Return all names in a statement, in lower case; None if it uses columns without naming them, for example by `*`."""
-    words = masked(sql)
-    if _STAR.search(words) is not None:
-        return None
-    return [value_of(written(sql, found)).lower() for found in _NAME.finditer(words)]
+    return None if _STAR.search(masked(sql)) else _words_in(sql)
 
 
-def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[Given]:
+def _words_in(sql: str) -> list[str]:
+    return [value_of(written(sql, found)).lower() for found in _NAME.finditer(masked(sql))]
+
+
+def with_variables(sql: str, known_tables: Callable[[], Iterable[str]], run: _Run) -> list[Given]:
     """Return the caller's variables that a statement uses as tables.  known_tables: returns the names of the database's tables."""
     frame = _caller()
     if frame is None or len(sql) > QUERY_CHARS_MAX:
@@ -209,6 +258,7 @@ def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[
             read = _checked(tables[name], source)
             source.only(_columns_for(sql, read))
             found.append(Given(source, name=name, rows_max=read.rows_max))
+            _add_shapes(found[-1], value, sql, Session(run=run))
     return found
 
 

@@ -23,12 +23,12 @@ def matched(columns: Sequence[str], names: Sequence[str]) -> dict[str, str]:
     return {column: name for column, name in found.items() if name is not None}
 
 
-def united(columns: Sequence[str], file: str, names: Sequence[str]) -> list[str]:
+def united(columns: Sequence[str], file: str, names: Sequence[str], *, may_be_disjoint: bool = False) -> list[str]:
     """Return the columns of earlier files, followed by the new ones of another file.  Raises DataError."""
     known = set(matched(columns, names).values())
-    if columns and names and not known:
+    if columns and names and not known and not may_be_disjoint:
         message = f"{file} has columns {', '.join(names)}, the file before it {', '.join(columns)}"
-        raise DataError(message, sqlstate="22000", hint="Read files without a common column by themselves.")
+        raise DataError(message, sqlstate="22000", hint="Read files without a common column by themselves, or give union_by_name = true.")
     return [*columns, *(name for name in names if name not in known)]
 
 

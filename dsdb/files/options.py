@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 
@@ -13,6 +13,9 @@ with deferrable_imports():
     from dsdb.files.containers import check_content, format_in
     from dsdb.files.encodings import encoding_of
     from dsdb.files.locations import Location, compressed, public_name
+
+if TYPE_CHECKING:
+    from dsdb.sql.types.sql_type import SqlType
 
 T = TypeVar("T")
 
@@ -48,6 +51,10 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     decimal: the decimal separator, None if it was not given.  date_order: "DMY", "MDY" or "YMD", for ambiguous dates.
     skip: number of lines before the header.  sheet: the title of a workbook's sheet.
     ignores_extra: leave out columns and keys that the table lacks.
+
+    Only queries have the rest (`queried_files`).  names: of the first columns, or the wanted keys of JSON.  types: replace the inferred
+    ones, by names in lower case.  has_duckdb_names: unnamed columns are column0 and so on, and repeated names are numbered.
+    ignores_errors: leave out bad rows.  unites_by_name: files need no common column.
     """
 
     format: str
@@ -63,6 +70,11 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     skip: int = 0
     sheet: str | None = None
     ignores_extra: bool = False
+    names: tuple[str, ...] = ()
+    types: "dict[str, SqlType]" = {}
+    has_duckdb_names: bool = False
+    ignores_errors: bool = False
+    unites_by_name: bool = False
 
     @property
     def is_csv(self) -> bool:

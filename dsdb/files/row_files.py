@@ -70,7 +70,7 @@ def reader_of(
         source = inferred_source(files, options, columns)
         return pa.RecordBatchReader.from_batches(source.arrow_schema, source.pieces())
     warnings = [] if warnings is None else warnings
-    table = _TypedTable(files, options.format, columns, folders, on_batch)
+    table = _TypedTable(files, options, columns, folders, on_batch)
     schema = table.merged_schema(rows_max, warnings, MissingColumns(warnings, is_upsert=is_upsert))
     return pa.RecordBatchReader.from_batches(schema, table.batches(schema, conditions if options.format == "parquet" else (), skipped))
 
@@ -99,20 +99,21 @@ class _TypedTable:
     def __init__(
         self,
         files: Sequence[Location],
-        file_format: str,
+        options: FileOptions,
         columns: Sequence[str] | None,
         folders: Sequence[str] | None,
         on_batch: Callable[[], None],
     ) -> None:
         self._files = files
-        self._format = file_format
+        self._format = options.format
+        self._may_be_disjoint = options.unites_by_name
         self._columns = columns
         self._on_batch = on_batch
-        self._folder_fields = _folder_fields(files, columns, folders)
+        self._folder_fields = _folder_fields(files, options, columns, folders)
         self._names: list[str] = []
         """Of the columns in all files, wanted or not."""
         with self._reading(files[0]):
-            self._first = open_typed(files[0], file_format)
+            self._first = open_typed(files[0], options.format)
             """It stays open, because most tables have one file.  The others are opened twice, because there may be thousands."""
         integers = [field.name for field in self._first.schema if pa.types.is_integer(field.type)]
         self._counter = (integers or self._first.schema.names or [""])[0]
@@ -135,7 +136,7 @@ class _TypedTable:
         """Read the schemas of the files, and return the wanted columns, at least one, because a column carries the row count."""
         described = self._described(rows_max, warnings)
         for each in described:
-            self._names = united(self._names, each.file.name, each.names)
+            self._names = united(self._names, each.file.name, each.names, may_be_disjoint=self._may_be_disjoint)
         self._names += [name for name in self._folder_fields if name not in self._names]
         wanted = [name for name in self._names if self._is_wanted(name)]
         if not wanted and not self._counter:
@@ -258,7 +259,9 @@ def _filtered(batch: pa.RecordBatch, chosen: Any) -> pa.RecordBatch:
     return batch
 
 
-def _folder_fields(files: Sequence[Location], columns: Sequence[str] | None, known: Sequence[str] | None) -> "dict[str, pa.Field]":
+def _folder_fields(
+    files: Sequence[Location], options: FileOptions, columns: Sequence[str] | None, known: Sequence[str] | None
+) -> "dict[str, pa.Field]":
     """Return the columns from folder names, with types that fit all values."""
     from dsdb.sql.catalog.row_layouts import layout_column
     from dsdb.storage.encoding.row_arrow import arrow_type
@@ -271,10 +274,12 @@ def _folder_fields(files: Sequence[Location], columns: Sequence[str] | None, kno
     for name, texts in values.items():
         found = ColumnType()
         found.add(pa.array(texts, pa.binary()))
-        kind = arrow_type(layout_column(0, found.type()))
+        kind = arrow_type(layout_column(0, options.types.get(name.lower()) or found.type()))
         try:
             pa.array(texts, pa.binary()).cast(pa.string()).cast(kind)
-        except pa.ArrowException:
+        except pa.ArrowException as error:
+            if name.lower() in options.types:
+                raise DataError(f'the folders "{name}=…" do not fit their type: {error}', sqlstate="22P02") from None
             kind = pa.string()
         fields[name] = pa.field(name, kind)
     return fields

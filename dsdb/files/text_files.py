@@ -16,7 +16,9 @@ from dsdb.files.options import FileOptions
 from dsdb.files.sheets import SheetText
 from dsdb.files.text_pieces import BLOCK_BYTES, DelimitedPieces, Fault, Piece
 from dsdb.files.text_values import ENCODING_HINT
+from dsdb.files.unique_names import unique_names
 from dsdb.protocol.delimited import Dialect
+from dsdb.sql.text.plurals import counted
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -58,8 +60,14 @@ class TextFile:
         if layout.undecoded is not None and not columns and not (known and options.ignores_extra):
             what = f"no {options.encoding or 'UTF-8'}: {layout.undecoded.decode(errors='backslashreplace')[:80]}"
             raise DataError(f"{file.name}, line {layout.line}: {what}", sqlstate="22P04", hint=ENCODING_HINT)
-        self._name_columns(layout, columns)
-        self.given_names = [_name_at(place) for place, one in enumerate(layout.names[1:], start=2) if not one]
+        if options.has_duckdb_names:
+            self.names = _duckdb_names(f"{file.name}, line {layout.line}", layout)
+        else:
+            self._name_columns(layout, columns)
+            self.given_names = [_name_at(place) for place, one in enumerate(layout.names[1:], start=2) if not one]
+        if self.names and len(options.names) > len(self.names):
+            raise ProgrammingError(f"{file.name} has {counted(len(self.names), 'column')}, but {len(options.names)} are named")
+        self.names = self.names and tuple(unique_names([*options.names, *self.names[len(options.names) :]]))
         names = list(self.names)
         for place in range(len(names) + 1, layout.width + layout.surplus + 1) if names else ():
             name = None if columns or place > layout.width or _name_at(place) in names else _name_at(place)
@@ -155,6 +163,14 @@ def check_column_names(where: str, names: Iterable[str]) -> None:
             raise DataError(f"{where}: the name {name[:40]!r} has a NUL character", sqlstate="22021", hint=hint)
         if not name:
             raise DataError(f"{where}: a column has an empty name", sqlstate="22000", hint="Give it a name.")
+
+
+def _duckdb_names(where: str, layout: CsvLayout) -> tuple[str, ...]:
+    """Name the columns as DuckDB does: by the header, else by their positions from 0, which all have the same number of digits."""
+    check_column_names(where, [name for name in layout.names if name])
+    names = layout.names[: layout.width + layout.surplus] or [""] * layout.width
+    digits = len(str(len(names) - 1))
+    return tuple(unique_names([name or f"column{at:0{digits}}" for at, name in enumerate(names)]))
 
 
 def _name_at(place: int) -> str:

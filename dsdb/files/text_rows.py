@@ -111,6 +111,8 @@ class TextSource:
         self._missing = MissingColumns(self.warnings, is_upsert=is_upsert)
         self._empty_rows = self._first_empty_line = 0
         """The rows of the current file that were left out because they have no values, and the line of the first."""
+        self._ignored: dict[str, BadRow] = {}
+        """The first bad row of each file, if such rows are left out."""
         # For `place_of`: the number of rows before each file.
         self._begins: list[tuple[int, Location]] = []
 
@@ -148,6 +150,7 @@ class TextSource:
                 count = self._empty_rows
                 what = "a row without values is" if count == 1 else f"{count} rows without values, from here on, are"
                 self.warnings.append(f"{file.name}, line {self._first_empty_line}: {what} left out")
+        self.warnings += [f"bad rows are left out; the first is: {row.error().args[0]}" for row in self._ignored.values()]
         self._warn_of_spellings()
 
     def _warn_of_spellings(self) -> None:
@@ -250,6 +253,9 @@ class TextSource:
                 fault = Fault(None, f"{counted(record.width, 'field')} where {expected}: {record.text[:80]}")
             if fault is not None:
                 row = BadRow(file.name, record.line, fault.column, fault.reason, record.text)
+                if self._options.ignores_errors:
+                    self._ignored.setdefault(file.name, row)
+                    continue
                 if self._rejects is None:
                     has_names = record.line == 1 and all(name.lower() in record.text.lower() for name, _ in self.columns)
                     raise row.error(_HEADER_HINT if has_names and self._options.format != "jsonl" else fault.hint)
@@ -326,10 +332,11 @@ class GuessedSource(TextSource):
 
 
 class _Headers:
-    """The columns of the files so far.  has_names: the files have headers, without which their columns cannot be matched."""
+    """The columns of the files so far.  Without headers, they cannot be matched."""
 
-    def __init__(self, *, has_names: bool) -> None:
-        self._has_names = has_names
+    def __init__(self, options: FileOptions) -> None:
+        self._has_names = options.header or options.unites_by_name
+        self._may_be_disjoint = options.unites_by_name
         self._names: list[str] = []
         self._folders: dict[str, None] = {}
 
@@ -340,7 +347,7 @@ class _Headers:
         if not self._has_names and self._names and len(opened.names) != len(self._names):
             what = f"{opened.file.name} has columns {', '.join(opened.names)}, the file before it {', '.join(self._names)}"
             raise DataError(what, sqlstate="22000")
-        self._names = united(self._names, opened.file.name, opened.names)
+        self._names = united(self._names, opened.file.name, opened.names, may_be_disjoint=self._may_be_disjoint)
         columns = {there: name for name, there in matched(self._names, opened.names).items()}
         folders = [name for name, _ in opened.file.folders if name not in opened.names]
         self._folders |= dict.fromkeys(folders)
@@ -368,7 +375,11 @@ def columns_in(
     types = {} if types is None else types
     doubts: dict[str, str | None] = {}
     unnamed: dict[str, str] = {}
-    first_fault, is_done, headers = None, False, _Headers(has_names=options.header)
+    first_fault, is_done, headers = None, False, _Headers(options)
+    if options.format == "jsonl" and options.names:
+        given = [*options.names, *(name for file in files for name, _ in file.folders)]
+        types |= {name: ColumnType() for name in given}
+        only = [name.lower() for name in given if only is None or name.lower() in only]
     for file in files:
         opened = TextFile(file, options)
         columns = headers.add(opened, only)
@@ -383,6 +394,8 @@ def columns_in(
             for own_name, texts in piece.columns.items():
                 name = columns.get(own_name, own_name)
                 found = types.setdefault(name, ColumnType())
+                if name.lower() in options.types:
+                    continue
                 before, array = found.type(), found.without_quoted_nulls(texts, options)
                 _add(found, array, options, is_string=_is_string(piece, own_name))
                 if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
@@ -402,7 +415,8 @@ def columns_in(
     chosen = _chosen(headers.in_order(types), only)
     warnings = [doubt for name in chosen if (doubt := doubts.get(name)) and types[name].type() == TEXT]
     warnings += [unnamed[name] for name in chosen if name in unnamed]
-    return FoundColumns([WantedColumn(name, types[name].type(), nullable=True) for name in chosen], keys, warnings)
+    wanted = [WantedColumn(name, options.types.get(name.lower()) or types[name].type(), nullable=True) for name in chosen]
+    return FoundColumns(wanted, keys, warnings)
 
 
 def inferred_source(

@@ -42,7 +42,7 @@ import msgspec
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import LENGTH_BYTES, REQUEST_BYTES_MAX, frame
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import Shape, SqlType
 
 SESSION_STREAM = 0
 
@@ -75,11 +75,14 @@ class TableInput(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
     columns: of any types; UNKNOWN is text whose type depends on the context.  Batches have the Arrow types of the columns
     (`dsdb.sql.types.sql_type`).
+    For DuckDB's dialect, shapes: the types within columns of JSONB; virtual: the columns that `*` leaves out.  Nodes of 0.6 ignore both.
     """
 
     columns: tuple[Column, ...]
     number: int = 0
     name: str = ""
+    shapes: dict[str, Shape] = {}
+    virtual: tuple[str, ...] = ()
 
 
 RELEASED_LAST_TYPE = 35
@@ -215,7 +218,7 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=64
     sessions: the number of sessions that the node serves, including this one; request_bytes_max: the size of the largest message that the
     node accepts (a larger one ends the session); scram: the node's final message of SCRAM-SHA-256, empty without a password;
     runs_max: the limit for `Execute.runs`.  Older nodes ignore that field and do not send this one.
-    report: the first one; None if the node sends none.
+    report: the first one; None if the node sends none.  hides_virtual: the node knows `TableInput.virtual`.
     """
 
     session_id: int
@@ -226,6 +229,7 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=64
     scram: str = ""
     runs_max: int = 1
     report: SessionReport | None = None
+    hides_virtual: bool = False
 
 
 class Rows(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=65):

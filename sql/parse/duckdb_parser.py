@@ -13,12 +13,12 @@ Calls stay `Anonymous`, because sqlglot's classes for functions merge names and 
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.trees import Fact
-from dsdb.sql.text.scanner import substituted
+from dsdb.sql.text.scanner import substituted, unquoted, written
 from dsdb.sqlglot_copy import DuckDB, DuckDBParser, ParseError, SqlglotError, Token, TokenType, exp
 
 if TYPE_CHECKING:
@@ -113,6 +113,8 @@ _LEVELS = (
 _PRECEDENCE = {name: level for level, names in enumerate(_LEVELS) for name in names.split()}
 _POSTFIXES = (TokenType.DCOLON, TokenType.DOT, TokenType.L_BRACKET, TokenType.ARROW, TokenType.DARROW)
 _SPECIAL_CALLS = ("CAST", "TRY_CAST", "EXTRACT", "SUBSTRING", "TRIM", "POSITION")
+_QUOTED_NAME = re.compile('"#+"')
+_FILE_CALL = re.compile(r"(?:read_\w+|parquet_scan) ?\(.*\)", re.IGNORECASE | re.DOTALL)
 _FILE_ALIAS = re.compile(r"(?P<function>\w+) ?\(|(?:.*[/\\])?(?P<stem>[^./\\]+)\.[^/\\]*$")
 """In the name of a client's file: the function that reads it, or its name without folders and extensions."""
 
@@ -312,6 +314,7 @@ def output_name(node: exp.Expr) -> str:
     import duckdb
 
     text, windows = _WRITTEN.get(node) or "", node.parent.args.get("windows") if node.parent else None
+    text = substituted(_QUOTED_NAME, text, partial(_as_call, text))
     try:
         if not windows:
             return str(duckdb.SQLExpression(text).get_name())
@@ -320,6 +323,18 @@ def output_name(node: exp.Expr) -> str:
         return str(duckdb.SQLExpression(query).get_name()).removeprefix("(SELECT ").removesuffix(")")
     except duckdb.Error:
         raise refusal(f"{construct_name(node)} without an alias") from None
+
+
+def _as_call(text: str, name: re.Match[str]) -> str | None:
+    """Return the call for which a client has put the name of a table; None for other names."""
+    call = unquoted(written(text, name))
+    return call if _FILE_CALL.fullmatch(call) else None
+
+
+def shown_name(name: str) -> str:
+    """Return the name of a field as DuckDB shows it in a type, with quotes if it needs them."""
+    with empty_database().cursor() as cursor:
+        return str(cursor.struct_type({name: cursor.sqltype("DATE")})).removeprefix("STRUCT(").removesuffix(" DATE)")
 
 
 @cache

@@ -17,7 +17,7 @@ import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import DuplicateAliasError
-from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sql.types.sql_type import TEXT, Shape, SqlType
 
 _DATABASE_ID = -1
 """Database id in the descriptors of these tables.  No database has it."""
@@ -67,6 +67,10 @@ class GivenTable(msgspec.Struct, frozen=True, kw_only=True):
     table: pa.Table
     is_transition: bool = False
     """Whether it is a trigger's transition table, which hides a stored table of its name."""
+    shapes: Mapping[str, Shape] = {}
+    """The types within its columns of JSONB, for DuckDB's dialect."""
+    virtual: tuple[str, ...] = ()
+    """The columns that `*` leaves out in that dialect."""
 
     @property
     def key(self) -> int | str:

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from dsdb.sql.bind.duckdb_dialect.reshaping import NEW_PIVOT_VALUE
 from dsdb.sql.bind.duckdb_dialect.scope import Answer, Question, QuestionError, Wanted
 from dsdb.sql.bind.duckdb_dialect.statements import Translator
-from dsdb.sql.bind.duckdb_dialect.values import duckdb_type
+from dsdb.sql.bind.duckdb_dialect.values import duckdb_type, shaped_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.errors import SerializationError, SqlError, UndefinedParameterError
@@ -24,14 +24,16 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import run_in_thread
+from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.describe import COLUMNS_ONLY
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, failed_transaction
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
-from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import JSONB, TEXT, UNKNOWN, SqlType
 
 TRANSLATIONS_MAX = 1_024
 TRANSLATIONS_BYTES_MAX = 16 << 20
@@ -155,6 +157,8 @@ class DialectRunner:
             answers[question] = await self._answer(session, question, parameters)
 
     async def _answer(self, session: SessionState, question: Question, parameters: Sequence[Parameter]) -> Answer:
+        if question.wanted is Wanted.GIVEN:
+            return _given_columns(session.given_tables, question.sql)
         statement = await self._parsed(question.sql, len(parameters))
         if question.wanted is Wanted.ROWS:
             result = await self._executor.run(session, statement, parameters, is_counted=False)
@@ -167,3 +171,12 @@ class DialectRunner:
         if question.wanted is Wanted.ORIGINS:
             return [(str(column.relation), str(column.attribute)) for column in described.columns or ()]
         return [(column.name, duckdb_type(column.type)) for column in described.columns or ()]
+
+
+def _given_columns(tables: Sequence[GivenTable], name: str) -> Answer:
+    """Answer a question for `Wanted.GIVEN`."""
+    for table in tables:
+        if name == (f"${table.number}" if table.number else quoted_name(table.name)):
+            shaped = {column: shaped_type(table.shapes.get(column)) for column, type_ in table.columns if type_ == JSONB}
+            return [(column, shaped.get(column, ""), "virtual" if column in table.virtual else "") for column, _ in table.columns]
+    return []

@@ -9,6 +9,19 @@ from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, Kind, masked, part
 
 HINTED_CHARS_MAX = 16_384
 DIALECT_HINT = "If this is DuckDB's SQL, run SET dialect = 'duckdb' first."
+DUCKDB_TYPES = {
+    **dict.fromkeys(("tinyint", "utinyint", "int1"), "smallint"),
+    **dict.fromkeys(("uinteger", "long"), "bigint"),
+    **dict.fromkeys(("hugeint", "ubigint"), "numeric(38,0)"),
+    "usmallint": "integer",
+    "decimal": "numeric(18,3)",
+    "float": "real",
+    "double": "double precision",
+    "datetime": "timestamp",
+    "string": "text",
+    "blob": "bytea",
+}
+"""dsdb's types for the names that only DuckDB has, or that mean another type there."""
 
 _QUERY = (
     r"(?:\(\s*+)*(?:select|from|with|values|(?:un)?pivot|pivot_wider|pivot_longer|summarize|describe|desc|insert|update|delete|merge)\b"

@@ -32,7 +32,7 @@ Invariants:
 
 import enum
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -631,3 +631,14 @@ YIELDING_TYPES = frozenset([name for name in TypeName if name.since > 4]) - {Typ
 def unambiguous_name(type_: SqlType) -> str:
     """Return a name of a built-in type that no user's type can hide, for stored texts and dumps."""
     return f"pg_catalog.{type_}" if (type_.element or type_).name in YIELDING_TYPES else str(type_)
+
+
+class Shape(msgspec.Struct, frozen=True, array_like=True):
+    """The types within a client's value of JSONB.
+
+    type: of a scalar, UNKNOWN if all are NULL.  parts: the fields, the `item`, or the `key` and the `value`.
+    """
+
+    kind: Literal["scalar", "struct", "list", "map"]
+    type: SqlType = JSONB
+    parts: "dict[str, Shape]" = {}

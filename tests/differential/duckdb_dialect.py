@@ -131,6 +131,8 @@ _NOT_GENERATED = re.compile(
     r"\W|random|current|version|val$|today|privilege|unnest|^arg|_by$|mode|rank|^lag|^lead|_value|row_n|ntile|cume|fill"
 )
 """Operators and window functions have rules of their own.  The others depend on the session, or on ties."""
+_UNSIGNED = ("list_unique", "array_unique")
+"""Their type is UBIGINT, which dsdb lacks."""
 _STRAY = ("ALL", "DISTINCT", "NOT", "ONLY", "SYMMETRIC", "AS", "ROWS", ",", "WHERE true", "LIMIT 0", "ISNULL", "+", "FIRST", "'x'", "0x1")
 
 
@@ -145,8 +147,9 @@ def _grammar() -> tuple[dict[str, list[str]], dict[str, list[str]]]:
                 continue
             if not _NOT_GENERATED.search(name) and set(parameters) <= _SYMBOLS.keys():
                 arguments = ", ".join([f"<{_SYMBOLS[each]}>" for each in parameters]) + " ORDER BY id" * ("{order}" in template)
+                cast = "::bigint" * (name in _UNSIGNED)
                 symbol = "double" if result == "DOUBLE" else _SYMBOLS.get(result, "")
-                (leaves["aggregate"] if name in AGGREGATES else branches.get(symbol, [])).append(f"{name}({arguments})")
+                (leaves["aggregate"] if name in AGGREGATES else branches.get(symbol, [])).append(f"{name}({arguments}){cast}")
     return leaves, branches
 
 

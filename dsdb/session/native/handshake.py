@@ -62,6 +62,7 @@ class NativeHandshake:
             scram=self._last,
             runs_max=RUNS_MAX,
             report=None if reporter is None else reporter.next_report(),
+            hides_virtual=True,
         )
         await self._stream.send_all(encode_message(welcome))
         return NativeConnection(self._stream, session, self._reader, self._side, self._inbox, hello.last_type, reporter)

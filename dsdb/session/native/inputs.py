@@ -15,6 +15,7 @@ import tempfile
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
+from functools import partial
 from pathlib import Path
 
 import pyarrow as pa
@@ -89,6 +90,7 @@ class InputReader:
     ) -> GivenTable:
         """Read the next table into the spool."""
         spool, (table, *later) = self._spool, self._tables[len(earlier) :]
+        given = partial(GivenTable, number=table.number, name=table.name, columns=columns, shapes=table.shapes, virtual=table.virtual)
         shown_from = spool.memory_bytes + PREFIX_BYTES
         with spool.part(_schema_of(columns)) as part:
             async with aclosing(self._batches(len(earlier), columns)) as sent, aclosing(_joined(sent, len(columns))) as batches:
@@ -96,11 +98,11 @@ class InputReader:
                     await part.add(batch)
                     if spool.memory_bytes >= shown_from and not (later or spool.file_bytes):
                         shown_from = PREFIX_GROWTH * spool.memory_bytes
-                        prefix = GivenTable(number=table.number, name=table.name, columns=columns, table=part.table())
+                        prefix = given(table=part.table())
                         if await is_enough(inputs_of((*earlier, prefix), None)):
                             return prefix
                         del prefix  # its rows may yet move to a file
-            return GivenTable(number=table.number, name=table.name, columns=columns, table=await part.finish())
+            return given(table=await part.finish())
 
     def batches(self) -> AsyncIterator[pa.RecordBatch]:
         """Return the rows of COPY.  Call it once."""

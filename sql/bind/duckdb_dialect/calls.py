@@ -29,6 +29,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     listed,
     mapped,
     native_name,
+    opened,
     own_type,
     settled,
     sortable,
@@ -260,6 +261,7 @@ def own_call(name: str, values: Sequence[Value]) -> str:
 
 
 def _of_list(name: str, items: Value, *more: Value) -> Value:
+    items = opened(items)
     if name == "string_agg":
         joined = called("array_to_string", items, *(more or [string(",")]))
         return filled("CASE WHEN cardinality({0}) > 0 THEN {1} END", "VARCHAR", items, joined)
@@ -273,7 +275,7 @@ def _of_list(name: str, items: Value, *more: Value) -> Value:
 
 def comprehension(source: exp.Expr, names: Sequence[exp.Expr], result: exp.Expr | None, kept: exp.Expr | None, scope: Scope) -> Value:
     """Translate an expression over those items of a list that meet a condition.  names: of an item, and of its position."""
-    items, alias = scope.value(source), f"items{scope.depth}"
+    items, alias = opened(scope.value(source)), f"items{scope.depth}"
     item = item_of(items, alias)
     inner = _lambda_scope(names, (item, Value(f"{alias}.place", "BIGINT")), scope)
     value, test = item if result is None else settled(inner.value(result)), None if kept is None else condition(kept, inner)
@@ -292,7 +294,7 @@ def _reduced(nodes: Sequence[exp.Expr], scope: Scope) -> Value | None:
     """Translate list_reduce to a recursive query with one step for each item."""
     if len(nodes) not in (2, 3) or not isinstance(function := nodes[1], exp.Lambda) or len(function.expressions) != 2:
         return None
-    items, alias = scope.value(nodes[0]), f"items{scope.depth}"
+    items, alias = opened(scope.value(nodes[0])), f"items{scope.depth}"
     if nodes[2:]:
         longer = called("list_prepend", scope.value(nodes[2]), items)
         items = filled("CASE WHEN {0} IS NOT NULL THEN {1} END", longer.type, items, longer)

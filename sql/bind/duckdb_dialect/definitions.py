@@ -8,22 +8,10 @@ from collections.abc import Iterator
 
 from dsdb.sql.bind.duckdb_dialect.scope import Translation, Wanted
 from dsdb.sql.parse.duckdb_parser import refusal
-from dsdb.sql.text.dialects import TABLE_NAME
+from dsdb.sql.text.dialects import DUCKDB_TYPES, TABLE_NAME
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.text.scanner import MASKED_NAME, masked, substituted, unquoted, written
 
-_TYPES = {
-    **dict.fromkeys(("tinyint", "utinyint", "int1"), "smallint"),
-    **dict.fromkeys(("uinteger", "long"), "bigint"),
-    **dict.fromkeys(("hugeint", "ubigint"), "numeric(38,0)"),
-    "usmallint": "integer",
-    "decimal": "numeric(18,3)",
-    "float": "real",
-    "double": "double precision",
-    "datetime": "timestamp",
-    "string": "text",
-    "blob": "bytea",
-}
 _NAME = re.compile(MASKED_NAME)
 _NO_COLUMN = r"(?!(?:constraint|primary|unique|check|foreign|exclude|like|index|to)\b)"
 _TABLE = re.compile(
@@ -33,7 +21,7 @@ _COLUMN = re.compile(rf"\s*(?:add\s+(?:column\s+)?)?{_NO_COLUMN}(?!(?:if|add|col
 _NEW_TYPE = re.compile(rf"\s*alter\s+(?:column\s+)?{MASKED_NAME}\s+(?:set\s+data\s+)?type\s+", re.IGNORECASE)
 _PADDED = r"(?:char|character|bpchar|nchar)\b(?!\s*(?:\.|varying\b))"
 """The types that pad their texts, which DuckDB never does.  They become `varchar`."""
-_TYPE = re.compile(rf"\b(?:(?:{'|'.join(_TYPES)})\b(?!\s*(?:[(.]|precision\b))|{_PADDED})", re.IGNORECASE)
+_TYPE = re.compile(rf"\b(?:(?:{'|'.join(DUCKDB_TYPES)})\b(?!\s*(?:[(.]|precision\b))|{_PADDED})", re.IGNORECASE)
 _NESTED_TYPE = re.compile(r"(?:struct|map|union)\s*\(", re.IGNORECASE)
 _NEW_NAME = re.compile(rf"(rename\s+(?:column\s+)?{_NO_COLUMN}{MASKED_NAME}\s+to\s+)(\w+)", re.IGNORECASE)
 _LISTS = (
@@ -65,7 +53,7 @@ def adapted(text: str, translation: Translation) -> list[str]:
         table = schema_of_new_table(translation, is_temporary="temp" in head["options"].lower()) + table
     if not is_new and (renaming := _NEW_NAME.match(words, head.end())):
         return [text[: renaming.end(1)] + quoted_name(renaming[2]) + text[renaming.end() :]]
-    text = substituted(_TYPE, text, lambda found: _TYPES.get(found[0].lower(), "varchar") if found.start() in places else None)
+    text = substituted(_TYPE, text, lambda found: DUCKDB_TYPES.get(found[0].lower(), "varchar") if found.start() in places else None)
     return [text, *[f"ALTER TABLE {table} RENAME COLUMN {name} TO {quoted_name(name)}" for name in names]]
 
 

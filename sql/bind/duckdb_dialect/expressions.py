@@ -23,6 +23,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     kind_of,
     list_of,
     listed,
+    opened,
     string,
     try_cast,
     unified,
@@ -172,7 +173,7 @@ def _comparison(node: exp.Binary, scope: Scope) -> Value:
         return compared(sign, left, scope.value(right))
     if isinstance(right.this, exp.Query):
         return _quantified(left, f"{sign} {right.key}", right.this, scope)
-    items = scope.value(right.this)
+    items = opened(scope.value(right.this))
     left = unified([left, Value("", items.type.removesuffix("[]"))])[0]
     return filled(f"{{0}} {sign} {right.key}(coalesce({{1}}, '{{{{}}}}'))", "BOOLEAN", left, argument(items, list_of(left.type)))
 
@@ -260,6 +261,7 @@ def _subscript(node: exp.Bracket, scope: Scope) -> Value:
         ends = [scope.value(end) if end else _number(default) for end, default in ((part.this, "1"), (part.expression, "-1"))]
         return called("list_slice", scope.value(node.this), *ends)
     value, *keys = map(scope.value, [node.this, *node.expressions])
+    value = opened(value)
     return called("struct_extract" if value.kind in ("STRUCT", "MAP", "JSON") else "list_extract", value, *keys)
 
 

@@ -28,6 +28,7 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     list_of,
     listed,
     native,
+    opened,
     own_type,
     scale_of,
     settled,
@@ -229,14 +230,14 @@ def _texts(values: Sequence[Value]) -> list[Value]:
 
 
 def _joined(*values: Value) -> Value:
-    if all(each.kind == "LIST" for each in values):
-        return applied("||", *values)
+    if all(opened(each).kind == "LIST" for each in values):
+        return applied("||", *map(opened, values))
     return combined(" || ".join([each.sql for each in _texts(values)]), "VARCHAR", values)
 
 
 def _concat(name: str, *values: Value) -> Value:
-    if name == "concat" and values and all(each.kind == "LIST" for each in values[:2]):
-        return applied("list_concat", *values)
+    if name == "concat" and values and all(opened(each).kind == "LIST" for each in values[:2]):
+        return applied("list_concat", *map(opened, values))
     return combined(f"{name}({listed(_texts(values))})", "VARCHAR", values)
 
 
@@ -544,6 +545,15 @@ FUNCTIONS: dict[str, Callable[..., Value]] = {
 
 def called(name: str, *arguments: Value) -> Value:
     """Translate a call of a scalar function or an operator.  Raises FeatureNotSupportedError."""
+    try:
+        return _called(name, arguments)
+    except FeatureNotSupportedError:
+        if (nested := tuple(map(opened, arguments))) == arguments:
+            raise
+    return _called(name, nested)
+
+
+def _called(name: str, arguments: Sequence[Value]) -> Value:
     if name in FUNCTIONS and _accepts(FUNCTIONS[name], arguments):
         try:
             return FUNCTIONS[name](*arguments)

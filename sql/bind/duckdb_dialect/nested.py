@@ -16,11 +16,13 @@ from dsdb.sql.bind.duckdb_dialect.values import (
     field_of,
     fields_of,
     filled,
+    has_sorted_keys,
     is_nested,
     kind_of,
     listed,
     native,
     object_type,
+    opened,
     packed,
     settled,
     string,
@@ -57,22 +59,28 @@ def map_of(keys: Sequence[Value], values: Sequence[Value]) -> Value:
 
 def fields(value: Value) -> dict[str, Value]:
     """Return the fields of a struct."""
+    value = opened(value)
+    return {name: field_of(value, name) for name in _field_names(value)}
+
+
+def _field_names(value: Value) -> list[str]:
     if value.kind != "STRUCT":
         raise refusal(f"a field of {value.kind}")
-    return {name: field_of(value, name) for name in fields_of(value.type)}
+    return list(fields_of(value.type))
 
 
 def member(value: Value, key: Value) -> Value:
     """Return a field of a struct, or the value for a key of a map."""
+    value = opened(value)
     if value.kind == "JSON":
         return _at_path("json_extract", "JSON", value, key)
     if value.kind == "MAP":
-        key_type, type_ = fields_of(value.type).values()
+        key_type, type_, *_ = fields_of(value.type).values()
         return unpacked(filled("{0} -> {1}", "JSON", value, cast(cast(key, key_type), "VARCHAR")), type_)
     name = constant(key, "the name of a field")
-    for each, field in fields(value).items():
+    for each in _field_names(value):
         if each.lower() == name.lower():
-            return field
+            return field_of(value, each)
     raise UndefinedColumnError(f'the struct has no field "{name}"')
 
 
@@ -80,6 +88,12 @@ def _of_map(part: str, value: Value) -> Value:
     if value.kind != "MAP" or is_nested(type_ := fields_of(value.type)[part] + "[]"):
         raise refusal(f"the {part}s of this {value.kind}")
     return native("json_keys", type_, value) if part == "key" else native("json_texts", type_, value, string("$.*"))
+
+
+def _ordered_of_map(part: str, value: Value) -> Value:
+    if value.kind == "MAP" and has_sorted_keys(value.type):
+        raise refusal(f"listing the {part}s of a file's or frame's map, whose order is lost,")
+    return _of_map(part, value)
 
 
 def _flatten(lists: Value) -> Value:
@@ -148,7 +162,7 @@ _AT_PATHS = {
 NESTED_FUNCTIONS: dict[str, Callable[..., Value]] = {
     **{name: partial(_at_path, name, type_) for name, type_ in _AT_PATHS.items()},
     **{f"json_{name}": partial(_json_built, name) for name in ("object", "array")},
-    **{f"map_{part}s": partial(_of_map, part) for part in ("key", "value")},
+    **{f"map_{part}s": partial(_ordered_of_map, part) for part in ("key", "value")},
     **dict.fromkeys(("struct_extract", "map_extract_value"), member),
     "cardinality": lambda value: filled("cardinality({0})::bigint", "BIGINT", _of_map("key", value)),
     "flatten": _flatten,

@@ -8,8 +8,8 @@ from itertools import starmap
 from dsdb.sql.bind.duckdb_dialect.calls import condition
 from dsdb.sql.bind.duckdb_dialect.functions import called
 from dsdb.sql.bind.duckdb_dialect.nested import fields
-from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, Wanted, matching, only
-from dsdb.sql.bind.duckdb_dialect.values import Value, settled, string
+from dsdb.sql.bind.duckdb_dialect.scope import Column, Scope, Wanted, matching, only, stored_columns
+from dsdb.sql.bind.duckdb_dialect.values import Value, opened, settled, string
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.parse.duckdb_parser import output_name, refusal
 from dsdb.sql.text.names import quoted_text
@@ -29,12 +29,12 @@ def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:
             test.set("this", exp.column("name"))
             found += _with_names(_star(inner.this, scope), "name", test, scope)
         elif isinstance(inner, exp.PositionalColumn) and inner.name.isdecimal():
-            column = only(scope.columns[int(inner.name) - 1 : int(inner.name)], f"#{inner.name}")
+            column = only(stored_columns(scope.columns)[int(inner.name) - 1 : int(inner.name)], f"#{inner.name}")
             found.append(Column(alias or column.name, column.value))
         elif (columns := expanded(inner := _with_unpacked(inner, scope, alias), scope)) is not None:
             found += [Column(_expanded_name(alias, each.name, inner, scope), settled(each.value)) for each in columns]
-        elif (struct := _unnested_struct(inner, scope)) is not None:
-            found += starmap(Column, fields(struct).items())
+        elif (parts := _unnested(inner, scope)) is not None:
+            found += [each._replace(name=each.name or alias or output_name(node)) for each in parts]
         else:
             value = settled(scope.value(inner))
             name = alias or (
@@ -81,9 +81,39 @@ def _expanded_name(alias: str, name: str, node: exp.Expr, scope: Scope) -> str:
     return re.sub(r"\\(.?)", group, alias) or name
 
 
-def _unnested_struct(node: exp.Expr, scope: Scope) -> Value | None:
-    is_unnest = isinstance(node, exp.Unnest) or (isinstance(node, exp.Anonymous) and node.name.lower() == "unnest")
-    return value if is_unnest and len(node.expressions) == 1 and (value := scope.value(node.expressions[0])).kind == "STRUCT" else None
+def _unnested(node: exp.Expr, scope: Scope) -> list[Column] | None:
+    """Translate an unnest that makes columns of fields, or is recursive; None for other nodes.  A column without a name is no field."""
+    if not _is_unnest(node):
+        return None
+    match node.expressions:
+        case [only_argument] if (value := opened(scope.value(only_argument))).kind == "STRUCT":
+            return list(starmap(Column, fields(value).items()))
+        case [first, exp.PropertyEQ() | exp.EQ() as option] if option.this.name.lower() == "recursive" and option.expression == exp.true():
+            value = opened(scope.value(first))
+            if value.kind not in ("LIST", "STRUCT"):
+                raise refusal(f"unnest of {value.kind}")
+            if value.type.endswith("[][]") and len(_unnests_beside(node)) > 1:
+                # DuckDB repeats the rows of the others for the inner lists.
+                raise refusal("a recursive unnest of a list of lists beside another unnest")
+            while value.kind == "LIST":
+                value = called("unnest", value)
+            return _leaves(Column("", value))
+    return None
+
+
+def _is_unnest(node: exp.Expr) -> bool:
+    return isinstance(node, exp.Unnest) or (isinstance(node, exp.Anonymous) and node.name.lower() == "unnest")
+
+
+def _unnests_beside(node: exp.Expr) -> list[exp.Expr]:
+    outputs = node.parent_select.expressions if node.parent_select else ()
+    return [each for output in outputs for each in output.walk() if _is_unnest(each)]
+
+
+def _leaves(column: Column) -> list[Column]:
+    if column.value.kind != "STRUCT":
+        return [column]
+    return [leaf for field in fields(column.value).items() for leaf in _leaves(Column(*field))]
 
 
 def without_parentheses(node: exp.Expr) -> exp.Expr:
@@ -97,7 +127,7 @@ def _is_star(node: exp.Expr) -> bool:
 
 def _star(node: exp.Expr, scope: Scope) -> list[Column]:
     star, table = (node.this, node.table.lower()) if isinstance(node, exp.Column) else (node, "")
-    columns = [each for each in scope.columns if (each.table.lower() == table if table else not each.is_hidden)]
+    columns = [each for each in scope.columns if (each.table.lower() == table and not each.is_virtual if table else not each.is_hidden)]
     columns = [each._replace(is_hidden=False) for each in columns]
     if isinstance(node, exp.Column) and (node.db or (not columns and matching(scope.columns, table))):
         columns = list(starmap(Column, fields(scope.find_path([each.name for each in node.parts[:-1]]).value).items()))

@@ -8,7 +8,7 @@ from itertools import product
 from dsdb.sql.bind.duckdb_dialect.calls import aggregated
 from dsdb.sql.bind.duckdb_dialect.expressions import compared
 from dsdb.sql.bind.duckdb_dialect.outputs import outputs_of
-from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, Wanted, renamed, select
+from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, Wanted, renamed, select, stored_columns
 from dsdb.sql.bind.duckdb_dialect.values import (
     MOMENTS,
     NULL,
@@ -53,7 +53,7 @@ def _pivot(node: exp.Expr, source: Source, scope: Scope) -> Query:
         value = replace(scope, cell=[each.value.sql for each in chosen]).value(aggregate.unalias())
         cells.append(Column("_".join([each.name for each in chosen] + suffix), value))
     group = node.args.get("group")
-    groups = outputs_of(group.expressions, scope) if group else [each for each in source.columns if each not in scope.used]
+    groups = outputs_of(group.expressions, scope) if group else [each for each in stored_columns(source.columns) if each not in scope.used]
     outputs = [each._replace(name=name) for each, name in zip(groups + cells, renamed([each.name for each in groups + cells]))]
     having = " AND ".join(guards) or "TRUE"
     return select(outputs, f"FROM {source.sql} GROUP BY {listed([each.value for each in groups]) or '()'} HAVING {having}")
@@ -98,7 +98,7 @@ def _unpivot(node: exp.Expr, source: Source, scope: Scope) -> Query:
     values = [each.value for each in stacked]
     if len(names) != 2 or not all(names) or not set(values).issubset([each.value for each in source.columns]):
         raise refusal("UNPIVOT of expressions or into several values")
-    kept, values = [each for each in source.columns if each.value not in values], unified(values)
+    kept, values = [each for each in stored_columns(source.columns) if each.value not in values], unified(values)
     rows = ", ".join([f"({at}, {quoted_text(each.name)})" for at, each in enumerate(stacked)])
     labels = scope.source(Query(f"VALUES {rows}", ["", ""], ["INTEGER", "VARCHAR"]), names=["place", "name"])
     place, label = [each.value for each in labels.columns]

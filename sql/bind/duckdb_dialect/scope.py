@@ -21,6 +21,7 @@ class Wanted(enum.Enum):
     COLUMNS = "the name and the type of each column"
     ORIGINS = "for each column, the oid of its table and its number there"
     ROWS = "its rows, as texts"
+    GIVEN = "for each column of the client's table with this name: its name, its type if it is JSONB, and a word if it is virtual"
 
 
 class Question(NamedTuple):
@@ -38,12 +39,16 @@ class QuestionError(Exception):
 
 
 class Column(NamedTuple):
-    """A named value.  is_hidden: only a name with its table finds it, because USING has merged it."""
+    """A named value.  is_hidden: only a name with its table finds it, because USING has merged it.
+
+    is_virtual: `*` leaves it out, and other columns of its name hide it, as the `filename` of a file.
+    """
 
     name: str
     value: Value
     table: str = ""
     is_hidden: bool = False
+    is_virtual: bool = False
 
 
 class Query(NamedTuple):
@@ -82,7 +87,7 @@ class Translation:
 
     def ask(self, sql: str, wanted: Wanted = Wanted.COLUMNS) -> Answer:
         """Return the answer to a question.  Raises QuestionError."""
-        if (question := Question(sql + self.as_of, wanted)) not in self.answers:
+        if (question := Question(sql if wanted is Wanted.GIVEN else sql + self.as_of, wanted)) not in self.answers:
             raise QuestionError(question)
         return self.answers[question]
 
@@ -153,6 +158,8 @@ class Scope:
             if Has.VOLATILE in outputs[0].value.has:
                 raise refusal(f'using the alias "{name}" of a volatile expression')
             columns = [each._replace(name=name) for each in outputs]
+        if not columns and not table:
+            columns = [each for each in self.columns if each.is_virtual and each.name.lower() == name.lower()]
         if not columns and self.outer is not None:
             return self.outer.find(name, table)
         self.used.append(only(columns, f"{table}.{name}" if table else name))
@@ -163,7 +170,7 @@ class Scope:
         try:
             column, rest = (self.find(names[1], names[0]), names[2:]) if names[1:] else (self.find(names[0]), names[1:])
         except UndefinedColumnError as error:
-            if not names[1:] and (row := [each for each in self.columns if each.table.lower() == names[0].lower()]):
+            if not names[1:] and (row := [each for each in stored_columns(self.columns) if each.table.lower() == names[0].lower()]):
                 self.used += row
                 return Column(names[0], struct_of([each.name for each in row], [each.value for each in row]))
             try:
@@ -192,6 +199,11 @@ def matching(columns: Iterable[Column], name: str, table: str = "") -> list[Colu
     """Return the columns that a name may mean."""
     name, table = name.lower(), table.lower()
     return [each for each in columns if each.name.lower() == name and (each.table.lower() == table if table else not each.is_hidden)]
+
+
+def stored_columns(columns: Iterable[Column]) -> list[Column]:
+    """Return the columns that are not virtual."""
+    return [each for each in columns if not each.is_virtual]
 
 
 def only(columns: Sequence[Column], name: str) -> Column:

@@ -8,8 +8,8 @@ from dsdb.sql.bind.duckdb_dialect.functions import called, series
 from dsdb.sql.bind.duckdb_dialect.macros import expanded_macro
 from dsdb.sql.bind.duckdb_dialect.outputs import without_parentheses
 from dsdb.sql.bind.duckdb_dialect.reshaping import reshaped
-from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, matching, only, select
-from dsdb.sql.bind.duckdb_dialect.values import Value, listed, unified
+from dsdb.sql.bind.duckdb_dialect.scope import Column, Query, Scope, Source, Wanted, matching, only, select, stored_columns
+from dsdb.sql.bind.duckdb_dialect.values import Value, listed, opened, unified
 from dsdb.sql.parse.duckdb_parser import refusal
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.scanner import unquoted
@@ -47,7 +47,7 @@ def source_of(node: exp.Expr, scope: Scope) -> Source:
         source = _function(function, alias, names, scope, is_numbered=is_numbered)
     elif isinstance(node, exp.Table):
         known = None if node.db else scope.tables.get(node.name.lower())
-        source = scope.aliased(known or relation(table_name(node), scope), alias or node.name, names)
+        source = scope.aliased(known, alias or node.name, names) if known else _table(table_name(node), alias or node.name, names, scope)
     else:
         is_wrapped = isinstance(node, exp.Subquery) and (node.args.get("pivots") or node.args.get("sample"))
         source = scope.source(scope.query(node.this if is_wrapped else node), alias, names)
@@ -58,6 +58,17 @@ def source_of(node: exp.Expr, scope: Scope) -> Source:
     for pivot in node.args.get("pivots") or ():
         source = scope.source(reshaped(pivot, source, scope), pivot.alias, pivot.alias_column_names)
     return source
+
+
+def _table(name: str, alias: str, names: Sequence[str], scope: Scope) -> Source:
+    """Translate a stored table, or a client's, of whose columns the client may have told more than their types."""
+    table = relation(name, scope)
+    given = scope.translation.ask(name, Wanted.GIVEN) if "jsonb" in table.types or "filename" in table.names else ()
+    if [column for column, _, _ in given] != list(table.names):
+        return scope.aliased(table, alias, names)
+    source = scope.aliased(table._replace(types=[shaped or type_ for (_, shaped, _), type_ in zip(given, table.types)]), alias, names)
+    marked = [each._replace(is_hidden=bool(mark), is_virtual=bool(mark)) for each, (_, _, mark) in zip(source.columns, given)]
+    return source._replace(columns=marked)
 
 
 def sampled(source: Source, sample: exp.Expr, scope: Scope) -> Source:
@@ -81,6 +92,7 @@ def _function(node: exp.Expr, alias: str, names: Sequence[str], scope: Scope, *,
     values = list(map(scope.value, node.expressions))
     if offset := node.args.get("offset"):
         is_numbered, names = True, [*names, offset.name] if isinstance(offset, exp.Identifier) else names
+    values = list(map(opened, values)) if name == "unnest" else values
     sql = f"{quoted_name(name)}({listed(values)})"
     if name in ("range", "generate_series", "unnest"):
         sql, type_ = (sql, called(name, *values).type) if name == "unnest" else series(name, values)
@@ -122,7 +134,8 @@ def _join(join: exp.Join, left: Source, right: Source, outer: Scope) -> Source:
         raise refusal(f"{join.side} JOIN after SEMI JOIN or ANTI JOIN")
     scope, on = outer.inner([*left.columns, *right.columns]), join.args.get("on")
     names = [each.name for each in join.args.get("using") or ()]
-    if join.method == "NATURAL" and not (names := [each.name for each in right.columns if matching(left.columns, each.name)]):
+    common = [each.name for each in stored_columns(right.columns) if matching(left.columns, each.name)]
+    if join.method == "NATURAL" and not (names := common):
         raise refusal("NATURAL JOIN without common columns")
     pairs = {only(matching(left.columns, name), name): only(matching(right.columns, name), name) for name in names}
     comparisons = [("=", one.value, other.value) for one, other in pairs.items()]
@@ -143,7 +156,7 @@ def _join(join: exp.Join, left: Source, right: Source, outer: Scope) -> Source:
                 other._replace(table="") if join.side == "RIGHT" else Column(column.name, called("coalesce", column.value, other.value))
             )
         columns.append(column._replace(is_hidden=True) if is_outer and column in pairs else column)
-    columns += [each._replace(is_hidden=each in pairs.values()) for each in right.columns]
+    columns += [each._replace(is_hidden=each.is_virtual or each in pairs.values()) for each in right.columns]
     return Source(f"{left.sql} {join.side} JOIN {sql}", columns, left.conditions)
 
 

@@ -3,6 +3,7 @@
 A type is DuckDB's name for it, in upper case.  Types that DuckDB lacks have dsdb's name, in lower case, and few operations.
 `DECIMAL(*,2)` has an unknown precision.  `UNKNOWN` is a string or a parameter that takes its type from its context.
 `STRUCT({"a": "INTEGER"})` and `MAP({"key": …, "value": …})` have the types of their parts as JSON.
+`jsonb(STRUCT(…))` is a client's nested column.  It is JSONB, and is `opened` where that has no meaning, as for a field.
 """
 
 import enum
@@ -15,9 +16,9 @@ from typing import NamedTuple
 
 from dsdb.sql.errors import StatementTooComplexError
 from dsdb.sql.functions.duckdb_builtins import PREFIX
-from dsdb.sql.parse.duckdb_parser import refusal
+from dsdb.sql.parse.duckdb_parser import refusal, shown_name
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import Shape, SqlType
 
 SQL_CHARS_MAX = 1 << 20
 """Templates repeat their operands, so nested ones grow exponentially."""
@@ -42,6 +43,7 @@ _OWN_NAMES = {
 }
 _DUCKDB_NAMES = {own: name for name, own in _OWN_NAMES.items()}
 _STAND_INS = {"TINYINT": "smallint", "HUGEINT": "numeric(38,0)", "NULL": "integer", "UNKNOWN": "text"}
+_SORTED_KEYS = {"is_sorted": "BOOLEAN"}
 
 _DAY, _TIME = r"[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}", r"([01]?[0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9](\.[0-9]{1,6})?)?"
 _DECIMAL = r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)"
@@ -155,19 +157,62 @@ def duckdb_type(type_: SqlType) -> str:
     return f"DECIMAL({type_.precision},{type_.scale or 0})" if name == "DECIMAL" and type_.precision else name
 
 
+def shaped_type(shape: Shape | None) -> str:
+    """Return the type of a client's column of JSONB."""
+    return "jsonb" if shape is None or (type_ := _type_of_shape(shape)).startswith("jsonb") or shape.kind == "scalar" else f"jsonb({type_})"
+
+
+def _type_of_shape(shape: Shape) -> str:
+    parts = {name: _type_of_shape(part) for name, part in shape.parts.items()}
+    match shape.kind, list(parts):
+        case "scalar", _:
+            return "VARCHAR" if shape.type.is_unknown else duckdb_type(shape.type)
+        case "list", ["item"] if parts["item"] != "jsonb":
+            return list_of(parts["item"])
+        case "struct", [_, *_]:
+            return object_type("STRUCT", parts)
+        case "map", ["key", "value"]:
+            return object_type("MAP", {**parts, **_SORTED_KEYS})
+    return "jsonb"
+
+
+def opened(value: Value) -> Value:
+    """Return a client's nested column as the struct, map or list that it was.  Other values stay."""
+    if value.kind != "jsonb" or value.type == "jsonb":
+        return value
+    type_ = value.type[len("jsonb(") : -1]
+    return unpacked(_plain(value, "JSON"), type_) if kind_of(type_) == "LIST" else _plain(value, type_)
+
+
+def has_sorted_keys(map_type: str) -> bool:
+    """Tell whether a map has been JSONB, which loses the order of its keys."""
+    return _SORTED_KEYS.keys() <= fields_of(map_type).keys()
+
+
 def own_type(type_: str) -> str:
     """Return the name of a type in dsdb's SQL."""
     if is_nested(type_):
         return "json[]" if kind_of(type_) == "LIST" else "json"
     if type_.endswith("[]"):
         return own_type(type_[:-2]) + "[]"
+    if kind_of(type_) == "jsonb":
+        return "jsonb"
     return type_[5:-1] if kind_of(type_) == "enum" else _STAND_INS.get(type_) or _OWN_NAMES.get(type_) or type_.replace("(*", "(38")
 
 
 def shown_type(type_: str) -> str:
     """Return a type as DESCRIBE shows it.  Raises FeatureNotSupportedError."""
-    if "*" in type_ or type_.startswith(("NULL", "STRUCT", "MAP")):
-        raise refusal("naming the type of NULL, of a struct, of a map or of a computed DECIMAL without a cast")
+    match kind_of(type_):
+        case "LIST":
+            return shown_type(type_[:-2]) + "[]"
+        case "jsonb" if type_ != "jsonb":
+            return shown_type(type_[len("jsonb(") : -1])
+        case "STRUCT":
+            return f"STRUCT({', '.join([f'{shown_name(name)} {shown_type(part)}' for name, part in fields_of(type_).items()])})"
+        case "MAP":
+            return f"MAP({shown_type(fields_of(type_)['key'])}, {shown_type(fields_of(type_)['value'])})"
+    if "*" in type_ or type_ == "NULL":
+        raise refusal("naming the type of NULL or of a computed DECIMAL without a cast")
     return type_.replace("TIMESTAMPTZ", "TIMESTAMP WITH TIME ZONE") if type_.isupper() else own_type(type_)
 
 
@@ -222,7 +267,9 @@ def packed(value: Value) -> Value:
 
 def unpacked(value: Value, type_: str) -> Value:
     """Undo `packed`."""
-    if type_.removesuffix("[]") in ("JSON", "jsonb"):
+    if type_ == "jsonb":
+        return filled("nullif({0}::jsonb, 'null')", type_, value)
+    if kind_of(type_.removesuffix("[]")) in ("JSON", "jsonb"):
         raise refusal("JSON within a struct, a map or a list of lists")
     if kind_of(type_) == "LIST":
         return native("json_texts", type_, unpacked(value, "VARCHAR"), string("$[*]"))
@@ -252,7 +299,7 @@ def is_implicit(source: str, target: str) -> bool:
     if given == wanted == "LIST":
         return is_implicit(source[:-2], target[:-2])
     is_wider = any(given in order and wanted in order[order.index(given) :] for order in (NUMBERS, MOMENTS))
-    return is_wider or source in (target, *UNTYPED) or (given, wanted) == ("enum", "VARCHAR")
+    return is_wider or source in (target, *UNTYPED) or (given, wanted) in (("enum", "VARCHAR"), ("jsonb", "jsonb"))
 
 
 def common_type(types: Iterable[str]) -> str:
@@ -265,6 +312,8 @@ def _wider(one: str, other: str) -> str:
     kinds = {kind_of(one), kind_of(other)}
     if other in (one, "NULL"):
         return one
+    if kinds == {"jsonb"}:
+        return "jsonb"
     if kinds == {"LIST"}:
         return _wider(one[:-2], other[:-2]) + "[]"
     if kinds == {"STRUCT"} and list(ones := fields_of(one)) == list(others := fields_of(other)):
@@ -292,7 +341,7 @@ def sortable(value: Value) -> Value:
 
 def comparable(values: Sequence[Value]) -> Sequence[Value]:
     """Do the same for a comparison.  Exact numbers need no cast, which would hide a column from its indexes."""
-    values = list(map(sortable, values))
+    values = list(map(sortable, map(opened, values) if any(each.kind == "LIST" for each in values) else values))
     if any(each.type in INTEGERS for each in values):
         values = [cast(each, "INTEGER") if each.type == "BOOLEAN" else each for each in values]
     return values if all(each.kind in EXACT for each in values) else unified(values)
@@ -310,6 +359,8 @@ def cast(value: Value, target: str) -> Value:
         return Value(f"CAST(NULL AS {own_type(target)})", target, value.has) if value.sql == "NULL" else _through_text(value, target)
     if value.type == target:
         return value
+    if wanted == "LIST" and opened(value) != value:
+        return cast(opened(value), target)
     if (is_nested(value.type) or is_nested(target)) and value.type != "NULL[]":
         return _nested_cast(value, target)
     if given == "UNKNOWN" and value.is_argument and wanted in EXACT:
