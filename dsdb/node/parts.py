@@ -224,7 +224,6 @@ class NodeParts:
             limits=self._config.transactions,
             shortcuts=self.store.shortcuts,
             worker=worker,
-            cluster_format=lambda: self.store.cluster_format.known,
             has_publications=lambda: self.leases.newest is not None and self.leases.newest.has_publications(),
             announce=self._announce,
         )

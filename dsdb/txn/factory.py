@@ -11,7 +11,6 @@ from dsdb.kv.shortcuts import Shortcuts
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.sql.ports.speculation import PAUSE_RUNS_MAX, SpeculationRecord
-from dsdb.storage import formats
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
@@ -49,7 +48,6 @@ class TransactionFactory:
         shortcuts: Shortcuts | None = None,
         worker: Offload | None = None,
         has_publications: Callable[[], bool] = lambda: False,
-        cluster_format: Callable[[], int] = lambda: formats.CLUSTER,
         announce: Callable[[Announcement], None] = lambda _: None,
     ) -> None:
         """worker: a thread for long computations; without one they run on the event loop.  announce: tells all nodes of notifications."""
@@ -70,7 +68,6 @@ class TransactionFactory:
             shortcuts=shortcuts or Shortcuts(),
             worker=worker,
             has_publications=has_publications,
-            cluster_format=cluster_format,
             notifier=self.notifier,
             new_attempt=attempts.__next__,
         )

@@ -54,7 +54,6 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     shortcuts: Shortcuts
     worker: Offload | None
     has_publications: Callable[[], bool]
-    cluster_format: Callable[[], int]
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]
     recent_writes: RecentWrites = msgspec.field(default_factory=RecentWrites)
