@@ -87,6 +87,18 @@ packages: $(STAMP)-uv ## install dsdb into fresh environments, and run the tutor
 upgrade: $(STAMP) ## replace the nodes of the last release under load
 	$(RUN) tests.released.rolling_upgrade $(ARGS)
 
+last-release: $(STAMP) ## generated statements and ways out on the last release and on this code
+	$(RUN) tests.differential.last_release $(SEARCH)
+
+release-loads: $(STAMP) ## generated loads with timeouts on the last release and on this code
+	$(RUN) tests.released.loads $(SEARCH)
+
+writers: $(STAMP) ## files and folders that pyarrow, DuckDB, Polars and pandas write
+	$(RUN) tests.files.writers $(SEARCH)
+
+guests: $(STAMP) ## dsdb before, after and beside other libraries in one process
+	$(RUN) tests.guests $(SEARCH)
+
 ## Simulations (a seed repeats its run)
 
 sim: $(STAMP) ## one seed each of Raft, the transaction protocol and whole nodes
@@ -99,6 +111,12 @@ sim-many: $(STAMP) ## seed after seed of every simulator, for 90 minutes in all
 
 link-sim: $(STAMP) ## break one link after another, with everything that crosses it
 	$(RUN) tests.sim.link_sim $(SEARCH)
+
+doomed: $(STAMP) ## what transactions see while their node pauses and others abort them
+	$(RUN) tests.sim.doomed_sim $(SEARCH)
+
+feed-sim: $(STAMP) ## pause a changefeed's node at each step of its sending
+	$(RUN) tests.sim.feed_sim $(SEARCH)
 
 missed-changes: $(STAMP) ## statements at a node that has missed the withdrawal of a privilege or definition
 	$(RUN) tests.sim.missed_changes $(SEARCH)
@@ -143,11 +161,12 @@ fuzz-wire: $(STAMP) ## malformed input at a node's port
 
 ## Comparisons with PostgreSQL
 
-differential: $(STAMP) ## functions, casts, pg_dump and generated queries
+differential: $(STAMP) ## functions, casts, pg_dump, generated queries and the templates of to_char
 	$(RUN) tests.differential.compare_calls $(ARGS)
 	$(RUN) tests.differential.pg_dump $(ARGS)
 	$(RUN) tests.differential.compare_queries $(SEARCH)
 	$(RUN) tests.differential.pitfalls $(SEARCH)
+	$(RUN) tests.differential.templates $(SEARCH)
 
 fuzz: $(STAMP) ## queries over rows that are stored and split in different ways
 	$(RUN) tests.differential.fuzz $(SEARCH)

@@ -62,7 +62,10 @@ MIGRATION = (
     "NOTIFY migrated",
 )
 """A transaction with locks and a notification.  It must not wait for the end of an upgrade."""
-NEWEST_DEFINITIONS: tuple[str, ...] = ()
+NEWEST_DEFINITIONS = (
+    "CREATE TABLE {}.keyed (id UUID DEFAULT uuid_in(md5(random()::text)::cstring))",
+    "CREATE VIEW {}.sent AS SELECT uuid_send(gen_random_uuid()) AS bytes",
+)
 """No released version can read these, so they must wait for the end of an upgrade."""
 
 

@@ -76,10 +76,11 @@ _SIMULATORS = {
     "nodes-switches": "node_sim --hosts 4 --switches",
     "read-switches": "read_sim --switches",
     **{name: f"{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "poller", "publication", "read")},
+    **{name.replace("_", "-"): f"{name}_sim" for name in ("doomed", "feed", "migration_waits")},
 }
 _COMPARISONS = (
     *("compare_calls", "compare_queries", "pg_dump", "pitfalls", "fuzz", "text_forms", "rewrites", "grammar", "cliffs"),
-    *("ways_out", "derived_types", "harmless", "duckdb_dialect"),
+    *("ways_out", "derived_types", "harmless", "duckdb_dialect", "templates"),
 )
 
 _AS_15 = (
@@ -100,6 +101,10 @@ _AS_15 = (
     Check("regress", "scripts", "tests.differential.regress", 5),
     Check("regress", "isolation", "tests.differential.isolation_specs", 5),
     Check("upgrade", "upgrade", "tests.released.rolling_upgrade", 2),
+    Check("upgrade", "last-release", f"tests.differential.last_release {SEARCH}", 1),
+    Check("upgrade", "release-loads", f"tests.released.loads {SEARCH}", 1),
+    Check("neighbours", "writers", f"tests.files.writers {SEARCH}"),
+    Check("neighbours", "guests", f"tests.guests {SEARCH}"),
     Check("faults", "sessions", f"tests.continuity {SEARCH}"),
     Check("faults", "growth", f"tests.growth {SEARCH}"),
     Check("faults", "peaks", f"tests.peaks {SEARCH}"),
@@ -109,7 +114,7 @@ _AS_15 = (
     Check("faults", "chain", "tests.migrate.chain --rounds 1 --seed {seed}", 3),
     Check("soak", "soak", f"tests.faults.soak {SEARCH}", 5),
 )
-_ALSO_AS_18 = {"suites", "programs", "compare-calls", "compare-queries", "pg-dump", "pitfalls", "fuzz", "text-forms"}
+_ALSO_AS_18 = {"suites", "programs", "compare-calls", "compare-queries", "pg-dump", "pitfalls", "fuzz", "text-forms", "templates"}
 CHECKS = (
     *_AS_15,
     *(each._replace(family="as-18", name=f"{each.name}-18", postgres="18") for each in _AS_15 if {each.family, each.name} & _ALSO_AS_18),

@@ -24,9 +24,9 @@ from msgspec.structs import replace
 
 from bench.scale_out.worker import make_tree
 from tests.released.loads.load import CLIENT_STATEMENT, CLIENT_TRANSACTION, RECOVERY_S, SLOW_FROM_S, Load, Outcome
+from tests.released.test_released import RELEASES
 from tests.released.sources import ROOT
 
-LAST_RELEASE = "75e770a5"
 OF_STATEMENTS = ("statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", CLIENT_STATEMENT)
 OF_TRANSACTIONS = ("transaction_timeout", CLIENT_TRANSACTION)
 MARGINS = (2.0, 4.0)
@@ -91,7 +91,7 @@ def new_errors(seed: int, old: Version, new: Version) -> tuple[Load, dict[str, i
 @click.command(help=__doc__)
 @click.option("--minutes", default=5.0, show_default=True, help="At least one seed runs.")
 @click.option("--seed", type=int, default=lambda: random.randrange(1 << 32), help="The first one.")
-@click.option("--old", default=LAST_RELEASE, show_default=True, help="A commit from version 0.5 on, or a checkout.")
+@click.option("--old", default=RELEASES[-1], show_default=True, help="A commit from version 0.5 on, or a checkout.")
 @click.option("--new", default=str(ROOT), help="The same; by default this checkout.")
 def main(minutes: float, seed: int, old: str, new: str) -> None:
     """Run seeds until the time is over or one fails."""
