@@ -23,13 +23,15 @@ SENT, DAMAGED = ("snapshots", SENDER_DEATH, "members"), ("damage", "members")
 ELASTIC_SEEDS = (
     (36, SENT),
     (83, SENT),
+    (63, SENT),
     (48, SENT),
     (32, SENT),
     (8, DAMAGED),
     (101, ("damage",)),
+    (91, SENT),
     *((seed, faults) for seed in range(20, 30) for faults in (SENT, DAMAGED)),
 )
-"""The first five aim at all rare events.  The others follow if a change of the code has moved these."""
+"""The first six aim at all rare events.  The others follow if a change of the code has moved these."""
 
 
 @pytest.fixture(autouse=True)
