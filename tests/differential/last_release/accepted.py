@@ -31,4 +31,6 @@ ACCEPTED = (
     ),
     Accepted("round it with a warning", "fetch_|adbc|export (parquet|arrow)", "", r"^error: 22003 .*(38|76) digits.* -> none"),
     Accepted("only for a statement that needs lost state", "^reconnected", "", "^error: 08003 .* -> none"),
+    Accepted("time zones in POSIX's form", "", "", "^error: 22023 .time zone .* not recognized.* -> (none|22007|22008)"),
+    Accepted("over no rows no longer evaluate their left side", "", r"\b(IN|ANY|ALL) ?\(+SELECT", "^error: 22.* -> none"),
 )
