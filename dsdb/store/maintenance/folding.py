@@ -26,6 +26,7 @@ import enum
 import logging
 import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, NoReturn, Protocol, TypeVar
 
@@ -35,7 +36,7 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.large_imports import deferrable_imports
-from dsdb.scheduler import in_turn
+from dsdb.scheduler import in_turn, turn
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache, is_wide
 from dsdb.storage.columnar.folding import maintenance
@@ -200,6 +201,14 @@ class Folding:
                 for range_id, at_rest in self._due():
                     await self._context.tasks.attempt("folding", f"range {range_id}", partial(self._maintain, range_id, at_rest=at_rest))
                 await self._copy_rows()
+            if self._context.column_cache.is_eviction_due:
+                await self._context.tasks.attempt("folding", "the column cache", self._evict_outdated)
+
+    async def _evict_outdated(self) -> None:
+        """Free what the column cache has of the blocks that were replaced.  Reads and checks report a damaged directory."""
+        with suppress(CorruptionError):
+            for _ in self._context.column_cache.evict_outdated(self._context.blocks.entry_at):
+                await turn()
 
     # ---- Choosing ranges ----
 

@@ -18,7 +18,7 @@ For one thread.
 
 import weakref
 from collections import OrderedDict, deque
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -42,6 +42,9 @@ MISSED_RUNS_MAX = 1 << 14
 """Runs whose misses are counted; beyond that all counts are forgotten."""
 SPANS_CHECKED = 4
 """Cached spans that are checked for each new one.  So the outdated ones stay fewer than the others."""
+EVICTION_GROWTH, EVICTION_BYTES_MIN = 1.25, 2 << 20
+"""Outdated values are looked for when the cache has grown by this factor, and so many bytes more."""
+EVICTION_STEP_KEYS = 512
 _ENTRY_FACTOR = 8
 """Memory of a decoded directory entry, in relation to its stored bytes."""
 _ARRAY_BYTES, _BATCH_BYTES, _REQUEST_BYTES, _CHUNK_BYTES = 256, 1024, 256, 128
@@ -52,6 +55,8 @@ _ROWS_MEASURED = 32
 """Rows by which the size of a merged delta is estimated."""
 
 T = TypeVar("T")
+BlockIdentity = tuple[bytes, int, int]
+"""The last key, the generation and `rows_crc` of a block or a run."""
 
 
 class MergedDelta(NamedTuple):
@@ -121,6 +126,8 @@ class ColumnCache:
         self._signatures: LruCache[Any] = LruCache(bytes_max // SIGNATURES_PART)
         self.bytes_max = bytes_max
         self._lent_bytes = 0
+        self._evicted_to_bytes = 0
+        """The size after the last `evict_outdated`."""
         self._forms: dict[Any, int] = {}
         self._covers: OrderedDict[Span, Cover] = OrderedDict()
         """Those of the cached spans, in the order in which they are checked."""
@@ -186,6 +193,36 @@ class ColumnCache:
         """Leave so many bytes of the budget to the row cache."""
         self._lent_bytes = size_bytes
         self._values.bytes_max = self.bytes_max - self._signatures.size_bytes - size_bytes
+
+    # ---- Values that no reader can use again ----
+
+    @property
+    def is_eviction_due(self) -> bool:
+        """Whether it has grown enough since the last `evict_outdated` to pay for another."""
+        return self._values.size_bytes > EVICTION_GROWTH * self._evicted_to_bytes + EVICTION_BYTES_MIN
+
+    def evict_outdated(self, entry_at: Callable[[bytes], BlockEntry | None]) -> Iterator[None]:
+        """Drop the values of replaced blocks, and outdated merged deltas.  Otherwise a node that keeps folding would fill the whole cache.
+
+        entry_at: as of the live engine's `Blocks`.  Yields between short steps, where reads and writes may run.  Raises what that raises.
+        """
+        self._evicted_to_bytes = self._values.size_bytes
+        live: dict[bytes, set[BlockIdentity]] = {}
+        for number, key in enumerate(self._values.list_keys(), start=1):
+            if type(key) is Segment:
+                if (merged := self._values.peek(key)) is not None and key.last_write > merged.as_of:
+                    self._values.drop(key)
+            elif (identity := _identity_in(key)) is not None:
+                if (last_key := identity[0]) not in live:
+                    live[last_key] = _identities_of(entry_at(last_key))
+                    yield
+                if identity not in live[last_key]:
+                    self._values.drop(key)
+                    if not any(each[0] == last_key for each in live[last_key]):
+                        self._values.drop(last_key)
+            if not number % EVICTION_STEP_KEYS:
+                yield
+        self._evicted_to_bytes = self._values.size_bytes
 
     # ---- Merged deltas ----
 
@@ -299,6 +336,19 @@ class ColumnCache:
         self._values.put(key, (value, weakref.ref(owner, lambda _: orphans.append(key))), size_bytes, made_of)
 
 
+def _identity_in(key: Any) -> BlockIdentity | None:
+    """Return the block or run of which a key names a part or a column."""
+    match key:
+        case (bytes() as last_key, int() as generation, int() as crc, _) | ((bytes() as last_key, int() as generation, int() as crc), _):
+            return last_key, generation, crc
+    return None
+
+
+def _identities_of(entry: BlockEntry | None) -> set[BlockIdentity]:
+    runs = () if entry is None else (entry, *entry.runs, *entry.past_runs)
+    return {(run.last_key, run.generation, run.rows_crc) for run in runs}
+
+
 def _newest(segment: Segment, merged: MergedDelta) -> Timestamp:
     return merged.newest if segment.entry is None else max(merged.newest, segment.entry.max_ts)
 
@@ -339,6 +389,14 @@ class LruCache(Generic[T]):
 
     def __contains__(self, key: Hashable) -> bool:
         return key in self._entries
+
+    def list_keys(self) -> list[Hashable]:
+        """Return all keys, the least recently used first."""
+        return list(self._entries)
+
+    def peek(self, key: Hashable) -> T | None:
+        """Return a value if it is cached, without marking it as used."""
+        return None if (found := self._entries.get(key)) is None else found.value
 
     def get(self, key: Hashable) -> T | None:
         """Return a value if it is cached, and mark it and all that it is made of as used."""

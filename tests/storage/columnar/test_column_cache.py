@@ -39,6 +39,9 @@ class World:
         self.engine.observe_writes(self.cache.writes.note_write)
         self.ts = 10
         self.put(dict.fromkeys(keys, 0))
+        self.fold(rows_max)
+
+    def fold(self, rows_max: int = 5) -> None:
         batch = self.engine.new_batch()
         layouts, sizes = {1: LAYOUT}, {"blocks_max": 10, "rows_max": rows_max, "versions_max": 100}
         fold(Blocks(self.engine), batch, SPAN, Timestamp(self.ts), Timestamp(1), layouts, **sizes)
@@ -375,6 +378,19 @@ def test_scans_with_ever_new_bounds_leave_nothing_of_earlier_states(world: World
         assert world.cache.span(span) is not None
         sizes.append(world.cache.size_bytes)
     assert sizes[-1] == sizes[5]
+
+
+def test_the_values_of_replaced_blocks_are_evicted_and_no_others(world: World, reader: CountingReader) -> None:
+    sizes, live = [], Blocks(world.engine, world.cache)
+    for number in range(1, 21):
+        world.put({KEYS[0]: number})
+        world.fold()
+        assert reader.read()[0][-1] == world.numbers()[0] == number
+        assert world.cache.size_bytes > (sizes or [0])[-1]
+        list(world.cache.evict_outdated(live.entry_at))
+        assert reader.read() == ([*[0] * 19, number], True)
+        sizes.append(world.cache.size_bytes)
+    assert sizes[-1] < 1.5 * sizes[3]
 
 
 def test_a_region_does_not_get_the_columns_of_a_freed_one() -> None:
