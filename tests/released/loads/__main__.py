@@ -27,6 +27,9 @@ from tests.released.loads.load import CLIENT_STATEMENT, CLIENT_TRANSACTION, RECO
 from tests.released.test_released import RELEASES
 from tests.released.sources import ROOT
 
+ALWAYS_QUEUES, FIXED_SLOTS = "75e770a5", "SET CLUSTER SETTING admission_slots = 32"
+"""Version 0.6 queues transactions before any client gives up, so they wait less for locks.  The release notes name that change,
+and this setting for programs that need the queue."""
 OF_STATEMENTS = ("statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", CLIENT_STATEMENT)
 OF_TRANSACTIONS = ("transaction_timeout", CLIENT_TRANSACTION)
 MARGINS = (2.0, 4.0)
@@ -38,7 +41,7 @@ class Version:
     """The code of a commit or a checkout, beside this search."""
 
     def __init__(self, code: str, folder: Path) -> None:
-        self._tree = folder
+        self.code, self._tree = code, folder
         folder.mkdir()
         make_tree(folder, code)
 
@@ -83,6 +86,9 @@ def new_errors(seed: int, old: Version, new: Version) -> tuple[Load, dict[str, i
     load = generated_load(chance := random.Random(seed))
     load = with_timeouts(load, old.run(load), chance)
     errors = new.run(load).errors
+    if errors and load.shared_rows and old.code == ALWAYS_QUEUES:
+        load = replace(load, set_up=(FIXED_SLOTS,))
+        errors = new.run(load).errors
     known = old.run(load).errors if errors else {}
     # A client that is refused does not reach its timeout, so each error of an overload excuses the others.
     return load, {} if known.keys() - {"40001", "40P01"} else {name: count for name, count in errors.items() if name not in known}

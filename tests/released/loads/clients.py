@@ -159,7 +159,7 @@ class Client:
     def note_times(self) -> None:
         """Record how long the present statement and transaction have taken."""
         outcome, now = self._run.outcome, self._run.events.now
-        if self._began >= self._run.judged_from:
+        if now >= self._run.judged_from:
             outcome.statement_s = max(outcome.statement_s, now - self._sent_at)
             outcome.transaction_s = max(outcome.transaction_s, now - self._began)
 
