@@ -286,6 +286,11 @@ class Admission(TransactionSlots):
             self.admit_next()
 
     @property
+    def is_off(self) -> bool:
+        """Whether a setting lets all transactions run."""
+        return self._fixed_limit == sys.maxsize
+
+    @property
     def is_overloaded(self) -> bool:
         """Whether transactions wait, and many clients give up."""
         return bool(self.waiting and self._overload.patience_s)
@@ -447,7 +452,7 @@ class Admission(TransactionSlots):
     @property
     def is_calm(self) -> bool:
         """Whether nothing waits, and all is as at the start."""
-        return self.limit in (SLOTS, sys.maxsize) and not (self.waiting or self._overload.patience_s or self._contenders)
+        return (self.limit == SLOTS or self.is_off) and not (self.waiting or self._overload.patience_s or self._contenders)
 
     def sweep(self, now: float, lag_s: float, usages: Mapping[SessionState, Running]) -> None:
         """Count the slots anew, adapt their number, and admit or refuse."""

@@ -19,7 +19,7 @@ ROWS, FORM_ROWS, TIMES = 1_000, 40_000, 4
 """The smaller sizes, and the factor to the larger ones."""
 OF_FORMS = ("keys", "literals", "array", "case", "columns", "values", "bytes", "regexp")
 OF_TABLE = ("new-joins", "views", "arrow", "binary", "cursor", "json", "lock-rows", "copy-out", "analyze", "backup", "index")
-OF_SHAPES = {"correlated": 1_500, "wide": 4_000}
+OF_SHAPES = {"correlated": 4_000, "wide": 4_000}
 """Cases with their rows.  A step of theirs passes all deleted rows of one scan, or all columns of one batch."""
 
 

@@ -113,7 +113,11 @@ def _admission(parts: "NodeParts") -> dict[str, tuple[str, float, bool]]:
     admission = parts.sessions.admission
     return {
         "statements_refused": ("Statements refused because of an overload", float(admission.refused), True),
-        "admission_slots": ("Transactions that may work at a time", float(round(admission.limit)), False),
+        "admission_slots": (
+            "Transactions that may work at a time; 0: any number",
+            0.0 if admission.is_off else float(round(admission.limit)),
+            False,
+        ),
         "admission_waiting": ("Transactions that wait for admission now", float(len(admission.waiting)), False),
         "admission_waits": ("Transactions that have had to wait for admission", float(admission.queued), True),
         "admission_wait_seconds": ("Time of these waits", admission.waited_s, True),

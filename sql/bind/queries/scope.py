@@ -37,6 +37,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.ir.relational import Item, Join, Output, Query, Select, TableInput
 from dsdb.sql.ir.rewriting import with_names
 from dsdb.sql.ir.scalars import Scalar, column
+from dsdb.sql.resources.planning_work import expect_tokens
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import Origin, origins_of
 from dsdb.sql.table.partitions.tree import PartitionTree
@@ -45,6 +46,9 @@ from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.collation import C_COLLATION
 from dsdb.sql.types.modifiers import exposed_type, is_limited, shared_type, without_modifiers
 from dsdb.sql.types.sql_type import SqlType
+
+STAR_COLUMNS_FREE = 128
+"""A `*` with more columns is as much work as their list, which the event loop would not plan."""
 
 
 class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
@@ -474,6 +478,8 @@ class QueryScope:
         if columns is None:
             raise UndefinedTableError(f'missing FROM-clause entry for table "{qualifiers[-1]}"', position=position)
         found = tuple(column for column in columns if not column.hidden and not column.is_system)
+        if len(found) > STAR_COLUMNS_FREE:
+            expect_tokens(2 * len(found))
         self._note(position, found)
         return found
 
