@@ -42,6 +42,7 @@ _FORMS = (
     (r"^(CREATE (?:UNIQUE )?INDEX [^(]*)(\(.*?\))(?= WHERE| WITH| INCLUDE| NULLS|$)", r"\1( ( ROW \2 ) )"),
     (r"\) USING HASH\b", ")"),
     (r"^VACUUM ANALYZE VERBOSE\b", "VACUUM"),
+    (r"^RESET SESSION\b", "RESET"),
     (r"^(REINDEX .*\b(?:DATABASE|SYSTEM)(?: CONCURRENTLY)?)$", r"\1 a"),  # as in PostgreSQL 16
     (r"(\bGENERATED ALWAYS AS \((?:[^()]|\([^()]*\))*\))(?! STORED)", r"\1 STORED"),  # virtual, as in PostgreSQL 18
 )
