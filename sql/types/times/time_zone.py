@@ -25,11 +25,11 @@ from dsdb.sql.types.times.calendar import (
     civil_from_days,
     is_infinite_timestamp,
 )
-from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 with deferrable_imports():
     from dsdb.sql.types.times.posix_zones import LocalTime, SummerRules, changes_around, read_zone
+    from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED
 
 _CYCLE = 146_097 * DAY_MICROSECONDS
 """The calendar repeats after 400 years."""
