@@ -60,7 +60,7 @@ def test_the_search_finds_nothing(readers) -> None:
     assert not [text for seed in range(300 * SCALE) if (text := difference(*readers, seed))]
 
 
-@pytest.mark.parametrize("seed", [4006641, 4036206, 4051850])
+@pytest.mark.parametrize("seed", [4006641, 4036206, 4051850, 380907969])
 def test_seeds_that_the_search_has_found(readers, seed) -> None:
     assert difference(*readers, seed) is None
 

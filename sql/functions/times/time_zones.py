@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidParameterError, ZoneOffsetError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
@@ -19,12 +20,14 @@ from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, TypeName
 from dsdb.sql.types.styles.date_styles import iso_in_zone
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp
-from dsdb.sql.types.times.datetime_input import read_offset
 from dsdb.sql.types.times.time_fields import BadFormatError
 from dsdb.sql.types.times.time_format import format_interval, parse_timestamp
 from dsdb.sql.types.times.time_zone import TimeZone, fixed_zone, time_zone
 from dsdb.storage.arrays import Array, map_items
 from dsdb.storage.datum import Interval
+
+with deferrable_imports():
+    from dsdb.sql.types.times.datetime_input import read_offset
 
 ZONE_FIELDS = frozenset({"timezone", "timezone_hour", "timezone_minute"})
 """Fields of EXTRACT that describe a time zone."""

@@ -51,7 +51,9 @@ _LABELS |= dict.fromkeys(("j", "jd", "julian"), "julian")
 _SPECIALS = ("epoch", "infinity", "+infinity", "-infinity")
 _WORDS = {*_MONTHS, *_WEEKDAYS, *_LABELS, *_SPECIALS, *CLOCK_WORDS, "am", "pm", "ad", "bc", "at", "on", "dst", "allballs"}
 _NUMBER_END = 2**31
-_OFFSET = re.compile(r"([+-])(\d{0,99})(?::(\d{0,99})(?::(\d{0,99}))?)?(.*)", re.ASCII)
+_OFFSET_PART = r"(?:\s++(?=\d))?(\d{0,99})"
+"""Like C's strtol, it skips blanks before digits."""
+_OFFSET = re.compile(rf"([+-]){_OFFSET_PART}(?::{_OFFSET_PART}(?::{_OFFSET_PART})?)?(.*)", re.ASCII)
 _OFFSET_HOURS_MAX = 15
 
 

@@ -23,12 +23,12 @@ from dsdb.sql.types.times.calendar import (
     civil_from_days,
     is_infinite_timestamp,
 )
-from dsdb.sql.types.times.datetime_input import DateTimeFields
 from dsdb.sql.types.times.time_fields import BadFormatError, FieldOverflowError
 from dsdb.sql.types.times.time_zone import UTC, TimeZone
 from dsdb.storage.datum import DAY_MICROSECONDS, Datum, Interval
 
 with deferrable_imports():
+    from dsdb.sql.types.times.datetime_input import DateTimeFields
     from dsdb.sql.types.times.interval_input import read_interval
 
 _SPECIAL_SIGNS = {"epoch": 0, "infinity": 1, "+infinity": 1, "-infinity": -1}
