@@ -44,6 +44,7 @@ class ParquetColumn:
         written_leaves = [None] * len(leaves) if written is None else _leaf_types(written)
         self._restorers = [_restorer(parquet, leaf, kind) for leaf, kind in zip(leaves, written_leaves, strict=True)]
         self.has_96_bits = any(self._are_96_bits)
+        self.has_dictionary = any(map(pa.types.is_dictionary, _leaf_types(field.type)))
         self.is_plain = not self.has_96_bits and not any(self._restorers)
         """Whether pyarrow reads it correctly, so that the file's statistics apply to its values."""
 

@@ -155,7 +155,9 @@ class _ParquetFile:
         columns = {name: self._columns[self.schema.get_field_index(name)] for name in names}
         rows_max = parquet_batch_rows(self._parquet, None if list(names) == self.schema.names else names)
         stamps = [name for name, column in columns.items() if column.has_96_bits]
-        exact: Iterator[Any] = self._read(self._opened("ns"), stamps, groups, rows_max) if stamps else repeat(None)
+        # Arrow ends a batch where a dictionary changes, so both readers need these columns to stay in step.
+        twice = [name for name, column in columns.items() if column.has_96_bits or column.has_dictionary]
+        exact: Iterator[Any] = self._read(self._opened("ns"), twice, groups, rows_max) if stamps else repeat(None)
         for batch, other in zip(self._read(self._parquet, names, groups, rows_max), exact):
             arrays = [column.restored(batch.column(name), other[name] if name in stamps else None) for name, column in columns.items()]
             yield pa.record_batch(arrays, names=names)

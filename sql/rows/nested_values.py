@@ -44,7 +44,7 @@ def json_of(array: pa.Array, type_: SqlType) -> pa.Array:
             texts = [None if value is None else json_text(value) for value in texts]
         return pa.array([None if text is None else parse_text(text, type_) for text in texts], pa.string())
     except SqlError as error:
-        raise ValueError(error.message) from None
+        raise ValueError(error.message + (f": {error.detail}" if error.detail else "")) from None
     except (KeyError, TypeError, OverflowError) as error:
         raise ValueError(f"no JSON value: {error}") from None
 

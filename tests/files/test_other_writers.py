@@ -112,9 +112,9 @@ def test_a_period_of_pandas_is_not_taken_for_its_number(db: Connection) -> None:
 @pytest.mark.parametrize("zone", [None, UTC])
 def test_96_bit_timestamps_are_filtered_beyond_the_range_of_nanoseconds(db: Connection, zone: Any) -> None:
     stamps = [datetime(year, 1, 1, 5, tzinfo=zone) for year in (1, 1960, 2024, 9999)]
-    pq.write_table(pa.table({"t": stamps}), "x.parquet", flavor="spark", row_group_size=1)
+    pq.write_table(pa.table({"t": stamps, "k": pa.array(list("abcd")).dictionary_encode()}), "x.parquet", flavor="spark", row_group_size=1)
     for condition, expected in (("< '9999-01-01'", stamps[:3]), ("> '1000-01-01'", stamps[1:]), ("= '9999-01-01 05:00'", stamps[3:])):
-        assert rows(db, f"SELECT t FROM 'x.parquet' WHERE t {condition} ORDER BY t") == [(each,) for each in expected]
+        assert rows(db, f"SELECT t FROM 'x.parquet' WHERE t {condition} AND k <> '' ORDER BY t") == [(each,) for each in expected]
 
 
 def test_96_bit_timestamps_of_an_older_pyarrow_may_be_before_1970(db: Connection) -> None:

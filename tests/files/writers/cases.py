@@ -59,7 +59,10 @@ class Case:
         if any(isinstance(value, str) and "\0" in value for value in values):
             found.append(r"NUL|\\u0000|0x00")
         has_doubles = any(pa.types.is_floating(leaf.arrow) for kind in self.kinds[name] for leaf in _leaf_kinds(kind))
-        if has_doubles and any(isinstance(value, int | Decimal) and len(str(value)) > 15 for value in values):
+        # pandas' classic types make doubles of integers with gaps.
+        if (has_doubles or self.options.get("has_numpy_types")) and any(
+            isinstance(value, int | Decimal) and len(str(value)) > 15 for value in values
+        ):
             found.append("too many digits")
         if self.writer == "duckdb" and any(map(self._is_invalid, self.declared[name])):
             found.append("only it can read")
@@ -160,6 +163,10 @@ def _surviving(case: Case, value: Any) -> Any:
         return [_surviving(case, item) for item in value]
     if isinstance(value, dict):
         return {name: _surviving(case, item) for name, item in value.items()}
+    if isinstance(value, str) and case.format == "json":
+        return value.replace("\0", "")  # a column of documents with one is TEXT
+    if isinstance(value, Clock) and case.writer == "pandas" and case.is_text:
+        return Clock(value.nanoseconds // 1000 * 1000)
     if isinstance(value, float) and not math.isfinite(value):
         return None if case.format == "json" or (case.writer == "pandas" and math.isnan(value)) else value
     return value
@@ -177,6 +184,8 @@ def _draw_kind(case: Case, rng: Random, depth: int = 0) -> Kind:
         struct_of(parts),
         map_of(parts[0]),
     ]
+    if (case.writer, case.format) == ("duckdb", "json"):
+        del forms[2]  # it writes wrong items for arrays of fixed size within structs
     # In pandas' JSON, a map is a list of pairs.
     return rng.choice([kind for kind in forms[: -1 if case.writer == "pandas" and case.is_text else None] if case.writer in kind.writers])
 

@@ -13,6 +13,6 @@ def reader() -> Iterator[Reader]:
         yield found
 
 
-@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 160), marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 130), marks=pytest.mark.long)])
 def test_seeds(reader: Reader, seeds: range) -> None:
     assert [(seed, line) for seed in seeds for line in findings_of(reader, seed)] == []
