@@ -207,8 +207,12 @@ class Folding:
     async def _evict_outdated(self) -> None:
         """Free what the column cache has of the blocks that were replaced.  Reads and checks report a damaged directory."""
         with suppress(CorruptionError):
-            for _ in self._context.column_cache.evict_outdated(self._context.blocks.entry_at):
+            for _ in self._context.column_cache.evict_outdated(self._present_entry_at):
                 await turn()
+
+    def _present_entry_at(self, key: bytes) -> BlockEntry | None:
+        """Look a block up in the live engine.  With a snapshot, the blocks of later folds would count as replaced."""
+        return self._context.blocks.entry_at(key)
 
     # ---- Choosing ranges ----
 
