@@ -158,7 +158,7 @@ ARRANGED: dict[str, tuple[Plant, Callable[[], None]]] = {
         sessions.test_a_restarted_node_does_not_reuse_the_process_id_of_a_lock_holder,
     ),
     "a wait for a schema change without an oracle gives an internal error": (
-        undo(CatalogLeases.wait_unbarred, "retried(self._fresh_timestamp)", "self._fresh_timestamp()"),
+        undo(CatalogLeases.wait_unbarred, "retried(partial(self._has_lapsed, barrier))", "self._has_lapsed(barrier)"),
         missing_nodes.test_a_wait_for_a_schema_change_without_an_oracle_gives_57p03,
     ),
     "a follower never votes after a snapshot from its removed leader": (
