@@ -27,7 +27,7 @@ ACCEPTED = (
         "leaves as a decimal again",
         "fetch_|adbc|parquet|export arrow|shell arrow",
         "FROM made",
-        r"^column: .*(?i:string|str'|object).* -> .*(?i:decimal|object)|^value: .*'\d.* -> .*Decimal",
+        r"^column: .*(?i:string|str'|object).* -> .*(?i:decimal|object)|^value: .*'-?\d.* -> .*Decimal",
     ),
     Accepted("round it with a warning", "fetch_|adbc|export (parquet|arrow)", "", r"^error: 22003 .*(38|76) digits.* -> none"),
     Accepted("only for a statement that needs lost state", "^reconnected", "", "^error: 08003 .* -> none"),
