@@ -1,12 +1,10 @@
 """The generated lists of the manual are current and complete.  `tests/driver/test_syntax_blocks.py` checks those of statements."""
 
-import re
-
 import click
 import pytest
 
 from dsdb.cli.shell.own_sql import OWN_FUNCTIONS
-from dsdb.driver.named_tables import _FILE_CALL
+from dsdb.files.read_calls import READERS
 from dsdb.sql.bind.queries.change_functions import _FUNCTIONS
 from dsdb.sql.catalog.virtual.system_definitions import TIME_COLUMNS
 from dsdb.sql.ddl.routines.built_in import FUNCTION_NAMES
@@ -29,8 +27,8 @@ def test_an_option_without_a_description_is_refused() -> None:
 
 def test_all_own_functions_are_described() -> None:
     listed = {name for name in FUNCTION_NAMES.values() if name.startswith(("dsdb_", "system_"))} - NEWER_FUNCTIONS
-    [formats] = re.findall(r"<format>([\w|]+)", _FILE_CALL.pattern)
-    readers = [f"read_{name}" for name in formats.split("|")]
+    readers = {f"read_{kind}" for kind in READERS.values()}
+    assert all(f"`{name}`" in str(OWN_FUNCTIONS[f"read_{kind}"]) for name, kind in READERS.items() if name not in readers)
     assert set(OWN_FUNCTIONS) == {*listed, *_FUNCTIONS, *readers, FOLLOWER_READ.removesuffix("()")}
 
 

@@ -13,12 +13,13 @@ from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, unquoted, 
 Argument: TypeAlias = str | list[str] | dict[str, str]
 """A string, a number or a word; a list of these; or a struct of these."""
 
-_FORMATS = {
+READERS = {
     **{f"read_{name}": name for name in ("parquet", "csv", "json", "arrow", "xlsx")},
     **dict.fromkeys(("read_json_auto", "read_ndjson", "read_ndjson_auto"), "json"),
     "read_csv_auto": "csv",
     "parquet_scan": "parquet",
 }
+"""The format that each function reads."""
 # These patterns search masked texts.
 _SCALAR = rf"(?>{MASKED_STRING}|-?\w+)"
 _FIELD = rf"({MASKED_STRING}|{MASKED_NAME})\s*:\s*({_SCALAR})"
@@ -26,7 +27,7 @@ _PATHS = rf"{MASKED_STRING}|\[\s*(?:{MASKED_STRING}\s*(?:,\s*|(?=\])))+\]"
 _VALUE = rf"{_SCALAR}|\[\s*(?:{_SCALAR}\s*(?:,\s*|(?=\])))*\]|\{{\s*(?:{_FIELD}\s*(?:,\s*|(?=\}})))*\}}"
 _OPTION = re.compile(rf"\s*,\s*(?P<option>\w+)\s*(?:=>|:=|=)\s*(?P<value>{_VALUE})")
 _CALL = re.compile(
-    rf"\b(?P<function>{'|'.join(_FORMATS)})\s*\(\s*(?P<paths>{_PATHS})(?P<options>(?:{_OPTION.pattern})*)\s*\)", re.IGNORECASE
+    rf"\b(?P<function>{'|'.join(READERS)})\s*\(\s*(?P<paths>{_PATHS})(?P<options>(?:{_OPTION.pattern})*)\s*\)", re.IGNORECASE
 )
 
 
@@ -45,7 +46,7 @@ def calls_in(sql: str) -> Iterator[tuple[int, int, ReadCall]]:
             paths = _argument(written(sql, call, "paths"))
             given = _OPTION.finditer(words, *call.span("options"))
             options = {each["option"].lower(): _argument(written(sql, each, "value")) for each in given}
-        options["format"] = _FORMATS[call["function"].lower()]
+        options["format"] = READERS[call["function"].lower()]
         yield call.start(), call.end(), ReadCall([paths] if isinstance(paths, str) else list(paths), options)
 
 

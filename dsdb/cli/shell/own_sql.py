@@ -241,17 +241,18 @@ OWN_FUNCTIONS = {
     ),
     "read_csv": Entry(
         "read_csv('file' [, option = value, …]) → rows",
-        f"In `FROM`, read csv files of the client. {_OF_CLIENT}",
+        f"In `FROM`, read csv files of the client. Its other name is `read_csv_auto`. {_OF_CLIENT}",
         "guides/data.md#tables-that-come-with-a-statement",
     ),
     "read_json": Entry(
         "read_json('file' [, option = value, …]) → rows",
-        f"In `FROM`, read JSON files of the client. {_OF_CLIENT}",
+        "In `FROM`, read JSON files of the client. Its other names are `read_json_auto`, `read_ndjson` and `read_ndjson_auto`. "
+        + _OF_CLIENT,
         "guides/data.md#tables-that-come-with-a-statement",
     ),
     "read_parquet": Entry(
         "read_parquet('file' [, option = value, …]) → rows",
-        f"In `FROM`, read Parquet files of the client. {_OF_CLIENT}",
+        f"In `FROM`, read Parquet files of the client. Its other name is `parquet_scan`. {_OF_CLIENT}",
         "guides/data.md#tables-that-come-with-a-statement",
     ),
     "read_xlsx": Entry(
