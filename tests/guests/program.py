@@ -383,7 +383,8 @@ def main() -> None:
                 returned = list(threads.map(lambda name: STEPS[name](), names))
         results += [(name, each) for name, each in zip(names, returned) if not name.startswith("dsdb")]
     modules = [name for name in sys.modules if name.partition(".")[0] in WATCHED]
-    for name in ORDER["modules"]:
+    # Public modules come first, as in a program: pyarrow turns a feature off if a private one begins a cycle of imports.
+    for name in sorted(ORDER["modules"], key=lambda name: "._" in name):
         with contextlib.suppress(ImportError):  # another module has made it
             importlib.import_module(name)
     state = {f"result {at} of {name}": each for at, (name, each) in enumerate(results)} | process_state() | library_state()
