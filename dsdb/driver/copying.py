@@ -42,7 +42,6 @@ with deferrable_imports():
     from dsdb.files.containers import content_of, files_in, format_in, unpacked
     from dsdb.files.locations import Location, located, unreachable
     from dsdb.files.pipes import sink_of, spool, stdin_options
-    from dsdb.files.row_files import reader_of
     from dsdb.files.text_files import TextFile
     from dsdb.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
     from dsdb.files.text_values import WantedColumn
@@ -397,6 +396,8 @@ class TypedSource(TableSource):
         is_upsert: bool = False,
     ) -> None:
         """Open the files.  skipped: number of rows to leave out at the beginning."""
+        from dsdb.files.row_files import reader_of
+
         folders = () if columns else [column.name for column in known]
         only = [name.lower() for name in folders] if options.ignores_extra and not columns else None
         warnings: list[str] = []

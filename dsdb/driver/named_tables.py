@@ -30,14 +30,11 @@ from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substitute
 from dsdb.sql.types.sql_type import JSONB, Shape
 
 with deferrable_imports():
-    from dsdb.files.json_shapes import json_shapes
     from dsdb.files.locations import Location, public_name
     from dsdb.files.predicate_pushdown import conditions_on
     from dsdb.files.queried_files import Statement, queried_files
     from dsdb.files.read_calls import ReadCall, calls_in
-    from dsdb.files.row_files import reader_of
     from dsdb.files.text_rows import inferred_source
-    from dsdb.sql.rows.value_shapes import shape_of_arrow, shape_of_values
     from dsdb.sql.text.dialects import follows_dialect
     from dsdb.sql.text.names import quoted_name
 
@@ -150,6 +147,8 @@ class _FileTable:
         if isinstance(source, TableSource):
             table.shapes = _arrow_shapes(source)
         elif nested and self._options.format == "jsonl" and self._statement.is_duckdb():
+            from dsdb.files.json_shapes import json_shapes
+
             table.shapes = json_shapes(self._files, self._options, nested, self._sample_rows(read), self._inferring)
         return table
 
@@ -162,6 +161,8 @@ class _FileTable:
         if options.format in TEXT_FORMATS:
             return inferred_source(files, options, columns, rows_min=self._sample_rows(read), progress=self._inferring)
         conditions, rows = conditions_on(read, self._parameters), read.rows_max if read.is_in_query else None
+        from dsdb.files.row_files import reader_of
+
         source: TableSource | None = None
         warnings: list[str] = []
 
@@ -176,6 +177,8 @@ class _FileTable:
 
 
 def _arrow_shapes(source: TableSource) -> "dict[str, Shape]":
+    from dsdb.sql.rows.value_shapes import shape_of_arrow
+
     return {name: shape_of_arrow(source.arrow_schema.field(name).type) for name, type_ in source.columns if type_ == JSONB}
 
 
@@ -185,6 +188,8 @@ def _add_shapes(table: Given, value: Any, sql: str, session: Session) -> None:
     table.shapes = _arrow_shapes(table.source)
     with_dicts = [name for name, shape in table.shapes.items() if shape.kind == "scalar"]
     if with_dicts and type(value).__module__.startswith("pandas") and session.reads_as_duckdb(sql):
+        from dsdb.sql.rows.value_shapes import shape_of_values
+
         table.shapes |= {name: shape_of_values(value[name].dropna().tolist()) for name in with_dicts if name in value}
 
 

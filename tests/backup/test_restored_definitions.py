@@ -309,6 +309,7 @@ WITHOUT_IDS = {
     "DatabaseDescriptor": "connections_max",
     "TableDescriptor": "version layout_id next_column_id next_index_id estimated_rows child_generation child_moves",
     "ColumnDescriptor": "column_id initial statistics_target",
+    "ExtensionDescriptor": "revision",
     "RowTtl": "batch_rows",
     "SqlType": "precision scale length modifier",
     "EnumLabels": "values adding",
