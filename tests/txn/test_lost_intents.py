@@ -2,12 +2,14 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from typing import Any
 
 import pytest
 import trio
 
 from dsdb.kv.lock_requests import SILENCE_S
 from dsdb.sql.ports.transactions import LockStrength, RowWait, TransactionRetryError
+from dsdb.store.transactions.conflicts import MergedPushes
 from dsdb.txn import KvTransaction
 from dsdb.txn.flushing import TRUSTED_S, FlushedWrites
 from tests.txn.test_large_transactions import ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write  # noqa: F401 (a fixture)
@@ -106,5 +108,28 @@ def test_many_reads_share_one_confirmation(monkeypatch: pytest.MonkeyPatch) -> N
         for key in ROWS:
             assert await txn.get([key]) == [b"own"]
         assert len(renewals) == 1
+
+    on_nodes(body)
+
+
+@pytest.mark.parametrize("wait", [RowWait.SKIP, RowWait.NOWAIT])
+def test_a_writer_gets_its_flushed_row_although_another_has_locked_it(wait: RowWait, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The other one keeps the lock while it asks for the writer's record (doomed_sim, seed 99081571)."""
+    push = MergedPushes.push
+
+    async def slow_push(*arguments: Any, **options: Any) -> Any:
+        await trio.sleep(1)
+        return await push(*arguments, **options)
+
+    async def body(cluster: Cluster) -> None:
+        txn, other = cluster.begin(1), cluster.begin()
+        await write(txn, WRITTEN, b"own")
+        await txn.flush()
+        monkeypatch.setattr(MergedPushes, "push", slow_push)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(other.get_locked, WRITTEN[:1])
+            await trio.sleep(0.5)
+            assert [is_locked for is_locked, _ in await txn.get_locked(WRITTEN[:1], wait=wait)] == [True]
+            await txn.commit()
 
     on_nodes(body)

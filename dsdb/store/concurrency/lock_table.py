@@ -12,7 +12,7 @@ those that strengthen a lock, those that do not wait, and those whose place in t
 
 Invariants:
 - The holders of a key do not conflict, and a key has a queue only while it has a holder.
-- A live holder loses a lock only if the table is full and no attempt has more locks than it.
+- A live holder loses a lock only if the table is full and no attempt has more locks than it, or to the writer of an intent on the key.
 - Locks are advisory: correctness never depends on them.  A holder is not even notified when it loses one.
 - A key in a pack (`PackedLocks`) gets an ordinary lock as well, before any other attempt is refused it or waits for it.
 - Memory is bounded by `locks_max` and `packed_bytes_max`.  The caller limits the waiting claims (`waiting`).
@@ -187,6 +187,7 @@ class LockClaim:
         "taken",
         "wait",
         "watches_holders",
+        "written",
     )
 
     def __init__(
@@ -214,6 +215,8 @@ class LockClaim:
         """Its gateway has noted the keys."""
         self.watches_holders = False
         """`on_change` is also called when the awaited key goes to another claim."""
+        self.written: Container[bytes] = ()
+        """Keys on which its attempt has intents."""
         self.may_pass = False
         """It passes the queue of the key that it waits for."""
         self.locked: list[bool] = []
@@ -319,6 +322,8 @@ class LockTable:
                 self._unpack(claim.attempt, key)
             if key in self._holders:
                 self._take_from_silent(self._holders[key], now)
+                if key in claim.written:
+                    self._take_for_writer(claim.attempt, key)
             if (key not in self._holders and key not in self._queues) or not self.blockers(claim).parties:
                 self._lock(claim, now)
             elif claim.wait is LockWait.WAIT:
@@ -331,6 +336,14 @@ class LockTable:
             else:
                 claim.locked.append(False)
         self._end(claim, ClaimState.GRANTED)
+
+    def _take_for_writer(self, writer: AttemptId, key: bytes) -> None:
+        """Take a key from those who have locked it behind an intent.  They only wait for its writer, unless they share the key."""
+        for attempt in self._holders.get(key, ()):
+            hold: Hold | None = self._holds_of[attempt][key]
+            while attempt != writer and hold is not None and hold.mode > LockMode.KEY_SHARE:
+                hold = hold.weaker
+                self._weaken(attempt, key, hold)
 
     def _unpack(self, asker: AttemptId, key: bytes) -> None:
         """Give ordinary locks on a key to the other attempts that have it in packs, unless they have lost them there."""

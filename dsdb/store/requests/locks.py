@@ -38,7 +38,7 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, Hold, LockClaim
-from dsdb.store.evaluation.locked_reads import check, free_further, have_rows, keys_under, newest_committed, read_locked
+from dsdb.store.evaluation.locked_reads import check, free_further, have_rows, intents_of, keys_under, newest_committed, read_locked
 from dsdb.store.evaluation.obstacles import IntentConflict, LockQueued, Obstacle, WriterRunning
 from dsdb.store.evaluation.operation import Operation
 from dsdb.store.evaluation.validation import refresh
@@ -101,6 +101,10 @@ class LockedRead(Operation[Reply]):
         modes = request.write_modes or (request.mode,) * len(request.keys)
         claim = LockClaim(request.attempt, request.start_ts, request.keys, modes, request.wait, savepoint=request.savepoint)
         claim.is_noted, claim.watches_holders = request.is_noted, request.fails_if_newer
+        if request.wait is not LockWait.WAIT and request.holds_locks:
+            # Others lock a row before they meet its intent.  That must not make its writer skip the row, or fail.
+            own = intents_of(replica, request.attempt, request.keys)
+            claim.written = frozenset(keys_under(replica, request.keys, own)) if own else ()
         return self.queue_claim(claim)
 
     def _newer_than_snapshot(self) -> NewerReply | None:
