@@ -211,8 +211,9 @@ def _read_ahead(parts: Iterator[Part]) -> Generator[Part]:
 
 def _label_of(files: Sequence[Location], options: FileOptions, columns: Sequence[str]) -> str:
     """Return a label of the rows.  It is the same for the same unchanged files, read with the same options."""
-    # Earlier versions lacked the last two options.  Their interrupted imports must be found too.
-    found: list[object] = [str(options).replace(", sheet=None, ignores_extra=False", ""), list(columns)]
+    # Earlier versions lacked two options, and those of queries, which begin with `names`.  Their interrupted imports must be found too.
+    of_imports = str(options).rpartition(", names=(")[0] + ")"
+    found: list[object] = [of_imports.replace(", sheet=None, ignores_extra=False", ""), list(columns)]
     for file in files:
         try:
             info = file.system.get_file_info(file.path)

@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date
@@ -20,6 +21,8 @@ from dsdb.driver.connection import Connection
 from dsdb.driver.giving import Given
 from dsdb.driver.results import Answer
 from dsdb.errors import error_of
+from dsdb.files.locations import located
+from dsdb.files.options import options_of
 from dsdb.sql.execute.plans import import_parts
 
 COLUMNS = "id INT PRIMARY KEY, word TEXT NOT NULL, n SERIAL, m NUMERIC, i INTERVAL, d DATE DEFAULT '2024-01-01'"
@@ -261,3 +264,10 @@ def test_the_import_command_has_a_resumable_option(tmp_path: Path, files: str) -
         result = CliRunner().invoke(main, ["import", "target", files, "--resumable", "--url", str(tmp_path / "db")])
         assert (result.exit_code, result.stdout) == (0, f"target: {COUNT} rows imported\n"), result.output
         assert summary(connection) == WHOLE
+
+
+def test_an_import_has_the_label_that_earlier_releases_gave_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "a.csv").write_text("1\n")
+    os.utime("a.csv", (1, 1))
+    assert resumable_import._label_of([located("a.csv")], options_of("a.csv", {}), ()) == "a.csv, 22d957b8ba7b9923b89c088aa19266d5"
