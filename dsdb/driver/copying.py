@@ -347,12 +347,13 @@ def _text_source(
     is_upsert: bool,
 ) -> TextSource:
     """Return a source with the rows of text files, for the table's columns that the files have.  Raises ProgrammingError, DataError."""
-    keys: tuple[str, ...] = ()
+    keys: dict[str, tuple[str, ...]] = {}
     names: Sequence[str] = columns
     if options.format == "jsonl":
         # A row with other keys is a bad row.
-        keys = keys_in(files, options)
-        found: Sequence[str] = columns or known_names(keys, known)
+        keys = {file.name: keys_in(file, options) for file in files}
+        matches = (check_names(known_names(own, known), known, name, table) for name, own in keys.items())
+        found: Sequence[str] = columns or list(dict.fromkeys(column.name for each in matches for column in each))
     elif columns:
         found = columns
     elif options.header:

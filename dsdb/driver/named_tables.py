@@ -34,7 +34,7 @@ with deferrable_imports():
     from dsdb.files.predicate_pushdown import conditions_on
     from dsdb.files.queried_files import Statement, queried_files
     from dsdb.files.read_calls import ReadCall, calls_in
-    from dsdb.files.text_rows import inferred_source
+    from dsdb.files.text_rows import TextSource, inferred_source
     from dsdb.sql.text.dialects import follows_dialect
     from dsdb.sql.text.names import quoted_name
 
@@ -149,7 +149,8 @@ class _FileTable:
         elif nested and self._options.format == "jsonl" and self._statement.is_duckdb():
             from dsdb.files.json_shapes import json_shapes
 
-            table.shapes = json_shapes(self._files, self._options, nested, self._sample_rows(read), self._inferring)
+            assert isinstance(source, TextSource), source
+            table.shapes = json_shapes(self._files, self._options, nested, source.keys_of, self._sample_rows(read), self._inferring)
         return table
 
     def _sample_rows(self, read: "TableRead") -> int | None:

@@ -1,7 +1,7 @@
 """Finds the types within the objects and arrays of JSON files, as DuckDB does, which also takes strings for dates and times."""
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
@@ -12,14 +12,23 @@ from dsdb.sql.types.sql_type import TEXT, Shape, SqlType
 
 
 def json_shapes(
-    files: Sequence[Location], options: FileOptions, names: Sequence[str], rows_min: int | None, progress: Callable[[int], None]
+    files: Sequence[Location],
+    options: FileOptions,
+    names: Sequence[str],
+    keys_of: Callable[[Location], Mapping[str, str]],
+    rows_min: int | None,
+    progress: Callable[[int], None],
 ) -> dict[str, Shape]:
-    """Return the shapes of some columns.  rows_min: they need fit only so many rows.  Raises DatabaseError."""
+    """Return the shapes of some columns.  Raises DatabaseError.
+
+    keys_of: returns their keys in a file.  rows_min: they need fit only so many rows.
+    """
     shapes, rows = dict.fromkeys(names, EMPTY), 0
     for file in files:
-        for piece in TextFile(file, options).pieces(names, has_others=True):
+        keys = keys_of(file)
+        for piece in TextFile(file, options).pieces([keys[name] for name in names], has_others=True):
             for name in names:
-                shapes[name] = merged_shape(shapes[name], _shape_of_texts(piece.columns[name].drop_null().to_pylist()))
+                shapes[name] = merged_shape(shapes[name], _shape_of_texts(piece.columns[keys[name]].drop_null().to_pylist()))
             progress(rows := rows + piece.rows)
             if rows_min is not None and rows >= rows_min:
                 return shapes

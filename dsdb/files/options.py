@@ -1,7 +1,7 @@
 """Options for reading and writing files, from COPY, the commands and `read_csv`.  Their names are in lower case."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
@@ -36,7 +36,7 @@ SUFFIXES = {
     ".json": "jsonl",
     ".xlsx": "xlsx",
 }
-_HINTS = "There are FORMAT, HEADER, DELIMITER, NULL, QUOTE, ESCAPE, ENCODING, DECIMAL, DATE_FORMAT, SKIP, SHEET and IGNORE_EXTRA."
+_NAMES = "FORMAT, HEADER, DELIMITER, NULL, QUOTE, ESCAPE, ENCODING, DECIMAL, DATE_FORMAT, SKIP, SHEET"
 _NOT_FOR_SHEETS = frozenset({"delimiter", "quote", "escape", "encoding"})
 _PACKED = re.compile(r"\.(?:xz|lz4|gzip|zstd)$", re.IGNORECASE)
 """Extensions of compressions that are only read."""
@@ -54,7 +54,7 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     Only queries have the rest (`queried_files`).  names: of the first columns, or the wanted keys of JSON.  types: replace the inferred
     ones, by names in lower case.  has_duckdb_names: unnamed columns are column0 and so on, and repeated names are numbered.
-    ignores_errors: leave out bad rows.  unites_by_name: files need no common column.
+    ignores_errors: leave out bad rows.  unites_by_name: files need no common column.  is_queried: a query reads the file.
     """
 
     format: str
@@ -75,6 +75,7 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     has_duckdb_names: bool = False
     ignores_errors: bool = False
     unites_by_name: bool = False
+    is_queried: bool = False
 
     @property
     def is_csv(self) -> bool:
@@ -88,8 +89,11 @@ def format_of(name: str) -> str | None:
     return next((found for suffix, found in SUFFIXES.items() if plain.endswith(suffix)), None)
 
 
-def options_of(name: str, given: dict[str, str]) -> FileOptions:
-    """Return the options of a file.  The file name determines those that are not given.  Raises ProgrammingError."""
+def options_of(name: str, given: dict[str, str], others: Sequence[str] = ()) -> FileOptions:
+    """Return the options of a file.  The file name determines those that are not given.  Raises ProgrammingError.
+
+    others: the names of the caller's own options, for a hint.
+    """
     known, name = dict(given), public_name(name)
     found = known.pop("format", "").lower() or format_of(name)
     if found in ("json", "ndjson"):
@@ -125,11 +129,12 @@ def options_of(name: str, given: dict[str, str]) -> FileOptions:
     )
     known.pop("delimiter", None)
     if known:
-        raise ProgrammingError(f"there is no option {min(known).upper()}", hint=_HINTS)
+        hint = f"There are {', '.join([_NAMES, *map(str.upper, others)])} and IGNORE_EXTRA."
+        raise ProgrammingError(f"there is no option {min(known).upper()}", hint=hint)
     return options
 
 
-def reading_options(file: Location, given: dict[str, str]) -> FileOptions:
+def reading_options(file: Location, given: dict[str, str], others: Sequence[str] = ()) -> FileOptions:
     """Return the options for reading a file.  Its content, and then its name, determine those not given.  Raises DatabaseError."""
     found, wanted = format_in(file), given.get("format", "").lower()
     if found in FORMATS and (not wanted or (wanted, found) == ("csv", "xlsx")):
@@ -139,7 +144,7 @@ def reading_options(file: Location, given: dict[str, str]) -> FileOptions:
         given = {**given, "format": "csv"}
     elif not wanted and file.name.lower().endswith(".zip"):
         check_content(file, "zip")
-    return options_of(_PACKED.sub("", file.name), given)
+    return options_of(_PACKED.sub("", file.name), given, others)
 
 
 def _taken(known: dict[str, str], name: str, read: Callable[[str], T]) -> T | None:

@@ -22,7 +22,7 @@ from dsdb.files.containers import files_in
 from dsdb.files.locations import Location, folders_of
 from dsdb.files.options import TEXT_FORMATS, FileOptions, reading_options
 from dsdb.files.read_calls import ReadCall
-from dsdb.files.read_options import ReadOptions, read_options
+from dsdb.files.read_options import ReadOptions, own_options, read_options
 from dsdb.files.text_files import TextFile
 from dsdb.files.text_rows import keys_in
 from dsdb.files.type_inference import ColumnType
@@ -52,8 +52,8 @@ def queried_files(call: ReadCall, statement: Statement) -> QueriedFiles:
     """Find the files of a call, and the options to read them with.  Raises DatabaseError."""
     given = read_options(call.options)
     files = [file for path in call.paths for file in files_in(path)]
-    options = reading_options(files[0], given.plain)
-    options = replace(options, ignores_errors=given.ignores_errors, unites_by_name=given.unites_by_name)
+    options = reading_options(files[0], given.plain, own_options(given.plain.get("format", "")))
+    options = replace(options, is_queried=True, ignores_errors=given.ignores_errors, unites_by_name=given.unites_by_name)
     if options.format == "csv":
         options = _with_header(files, options, given, statement)
     files = _with_folders(files, given, statement)
@@ -154,7 +154,7 @@ def _check_known(named: Collection[str], names: Sequence[str], option: str) -> N
 
 def _has_column(file: Location, options: FileOptions, name: str) -> bool:
     if options.format == "jsonl":
-        names = options.names or keys_in([file], options)
+        names = options.names or keys_in(file, options)
     elif options.format in TEXT_FORMATS:
         names = TextFile(file, options).names
     else:

@@ -84,6 +84,12 @@ def read_options(given: Mapping[str, Argument]) -> ReadOptions:
     )
 
 
+def own_options(file_format: str) -> list[str]:
+    """Return the names of the options that a format's function has besides those of COPY."""
+    some = [name for name, formats in _FORMATS.items() if file_format in formats]
+    return [*some, "union_by_name", "filename", "hive_partitioning", "hive_types"]
+
+
 def _supported(given: Mapping[str, Argument]) -> dict[str, Argument]:
     """Return options by their main names, without those that change nothing."""
     if len({date_order_of(str(given[name])) for name in ("dateformat", "timestampformat") if name in given}) > 1:

@@ -30,11 +30,15 @@ _QUOTES_ARE_TEXT = "QUOTE '' takes all quotes as text."
 
 
 class Fault(NamedTuple):
-    """Why a row is bad.  column: None if the number of fields is wrong.  hint: advice for the user."""
+    """Why a row is bad.  column: None if the number of fields is wrong.  hint: advice for the user.
+
+    may_be_ignored: `ignore_errors` leaves the row out.
+    """
 
     column: str | None
     reason: str
     hint: str | None = None
+    may_be_ignored: bool = True
 
 
 class Record(NamedTuple):

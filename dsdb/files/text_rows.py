@@ -11,11 +11,12 @@ Invariants:
 
 import csv
 import io
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from dsdb.errors import DataError, ProgrammingError
 from dsdb.files.column_matching import MissingColumns, matched, united
+from dsdb.files.ignored_values import refused_values
 from dsdb.files.local_formats import dates, grouped, numbers
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 _REJECT_HINT = "Correct it, or leave such rows out: REJECT 'rejected.csv' (dsdb import --reject-file rejected.csv)."
+_IGNORE_HINT = "Correct it, or leave such rows out with ignore_errors = true, an option of read_csv and read_xlsx."
 _HEADER_HINT = "This line seems to have the names of the columns: add HEADER, as in (FORMAT csv, HEADER)."
 
 
@@ -84,14 +86,14 @@ class TextSource:
         rejects: Rejects | None = None,
         *,
         names: Sequence[str] = (),
-        keys: Sequence[str] = (),
+        keys: Mapping[str, Sequence[str]] | None = None,
         has_others: bool = False,
         is_upsert: bool = False,
     ) -> None:
         """Prepare to read files.
 
-        names: names of the files' columns, if they have no header.  keys: all keys of the JSON objects.  has_others: the files may have
-        other columns.  is_upsert: as in `MissingColumns`.
+        names: names of the files' columns, if they have no header.  keys: those in each JSON file, by its name.  has_others: the files
+        may have other columns.  is_upsert: as in `MissingColumns`.
         """
         self.what = files[0].name if len(files) == 1 else "the files"
         self.rows_sent = 0
@@ -104,7 +106,7 @@ class TextSource:
         self._wanted = columns
         self._rejects = rejects
         self._names = names
-        self._keys = keys
+        self._keys = keys or {}
         self._has_others = has_others or options.ignores_extra
         self._needs_a_column = not has_others
         """Whether each file must have one of the columns.  A query may name only columns that some files lack."""
@@ -198,6 +200,8 @@ class TextSource:
                 texts = piece.columns[names[column.name]] if column.name in names else pa.nulls(piece.rows, pa.binary())
                 converted, found = self.parse_column(texts, column)
                 arrays.append(converted)
+                if found and self._options.ignores_errors:
+                    found = refused_values(texts, found, column.type, self._options)
                 for at, fault in found:
                     bad.setdefault(at, fault)
                 if piece.may_group and column.type.is_numeric and not column.type.is_integer:
@@ -222,13 +226,17 @@ class TextSource:
         """Parse the texts of a column, as the function `parse_column` does."""
         return parse_column(array, column, self._options)
 
+    def keys_of(self, file: Location) -> dict[str, str]:
+        """Return the key of each column in a JSON file.  A key that no object has is NULL in all rows."""
+        keys, wanted = self._keys.get(file.name, ()), [name for name, _ in self.columns]
+        folders = [name for name, _ in file.folders if name.lower() not in map(str.lower, keys)]
+        found = matched(wanted, [*keys, *folders])
+        return {name: found.get(name, name) for name in wanted}
+
     def _names_in(self, opened: TextFile) -> dict[str, str] | None:
         """Return the file's name of each wanted column that it has; None if the file is empty.  Raises DataError."""
         if self._options.format == "jsonl":
-            # A key that no object has is NULL in all rows.
-            keys = {key.lower(): key for key in self._keys}
-            keys |= {name.lower(): name for name, _ in opened.file.folders if name.lower() not in keys}
-            return {name: name if name in self._keys else keys.get(name.lower(), name) for name, _ in self.columns}
+            return self.keys_of(opened.file)
         names = opened.names
         if not names:
             return None
@@ -253,29 +261,33 @@ class TextSource:
                 fault = Fault(None, f"{counted(record.width, 'field')} where {expected}: {record.text[:80]}")
             if fault is not None:
                 row = BadRow(file.name, record.line, fault.column, fault.reason, record.text)
-                if self._options.ignores_errors:
+                if self._options.ignores_errors and fault.may_be_ignored:
                     self._ignored.setdefault(file.name, row)
                     continue
                 if self._rejects is None:
                     has_names = record.line == 1 and all(name.lower() in record.text.lower() for name, _ in self.columns)
-                    raise row.error(_HEADER_HINT if has_names and self._options.format != "jsonl" else fault.hint)
+                    raise row.error(_HEADER_HINT if has_names and self._options.format != "jsonl" else fault.hint or self._usual_hint())
                 self._rejects.put(row)
 
+    def _usual_hint(self) -> str:
+        if not self._options.is_queried:
+            return _REJECT_HINT
+        return _IGNORE_HINT if self._options.is_csv else "Correct it."
 
-def keys_in(files: Sequence[Location], options: FileOptions) -> tuple[str, ...]:
-    """Return all keys of the objects in JSON files, sorted.  Raises DataError, OperationalError."""
+
+def keys_in(file: Location, options: FileOptions) -> tuple[str, ...]:
+    """Return all keys of the objects in a JSON file, sorted.  Raises DataError, OperationalError."""
     found: dict[str, None] = {}
-    for file in files:
-        for keys in TextFile(file, options).key_sets():
-            found |= dict.fromkeys(sorted(keys))
+    for keys in TextFile(file, options).key_sets():
+        found |= dict.fromkeys(sorted(keys))
     return tuple(found)
 
 
 class FoundColumns(NamedTuple):
-    """The columns found in text files.  keys: all keys of JSON objects, () for other files.  warnings: about the columns' types."""
+    """The columns found in text files.  keys: those in each JSON file, by its name.  warnings: about the columns' types."""
 
     columns: list[WantedColumn]
-    keys: tuple[str, ...]
+    keys: dict[str, list[str]]
     warnings: list[str]
 
 
@@ -339,6 +351,8 @@ class _Headers:
         self._may_be_disjoint = options.unites_by_name
         self._names: list[str] = []
         self._folders: dict[str, None] = {}
+        self.keys: dict[str, list[str]] = {}
+        """Those in each JSON file, by its name."""
 
     def add(self, opened: TextFile, only: Sequence[str] | None) -> dict[str, str]:
         """Add a file.  Returns the table's name for each column to read, by the file's name; nothing for JSON.  Raises DataError."""
@@ -353,6 +367,18 @@ class _Headers:
         self._folders |= dict.fromkeys(folders)
         columns |= {name: name for name in folders}
         return {name: columns[name] for name in _chosen([*opened.names, *folders], only)}
+
+    def add_keys(self, file: Location, options: FileOptions, keys: Iterable[str], known: Collection[str]) -> dict[str, str]:
+        """Add the keys in a piece of a JSON file.  Returns the table's name by the file's.  known: the table's columns so far."""
+        own = self.keys.setdefault(file.name, [])
+        seen = set(own)
+        new = [key for key in keys if key not in seen]
+        others = {name.lower() for name in set(known).difference(own, new)} if new else ()
+        if any(key not in known and key.lower() in others for key in new):
+            # Only the whole file shows whether it has both spellings, which are then two columns.
+            new += keys_in(file, options)
+        own[:] = dict.fromkeys([*own, *new])
+        return {key: name for name, key in matched(list(known), own).items()}
 
     def in_order(self, names: Iterable[str]) -> list[str]:
         """Return names of columns, with those from folders at the end."""
@@ -376,17 +402,19 @@ def columns_in(
     doubts: dict[str, str | None] = {}
     unnamed: dict[str, str] = {}
     first_fault, is_done, headers = None, False, _Headers(options)
-    if options.format == "jsonl" and options.names:
-        given = [*options.names, *(name for file in files for name, _ in file.folders)]
-        types |= {name: ColumnType() for name in given}
-        only = [name.lower() for name in given if only is None or name.lower() in only]
+    is_json = options.format == "jsonl"
+    if is_json and options.names:
+        types |= {name: ColumnType() for name in (*options.names, *(name for file in files for name, _ in file.folders))}
+    given = list(types) if options.names else None
     for file in files:
         opened = TextFile(file, options)
         columns = headers.add(opened, only)
         types |= {name: ColumnType() for name in columns.values() if name not in types}
         for found in types.values():
             found.begin_file()
-        for piece in opened.pieces(None if options.format == "jsonl" else list(columns)):
+        for piece in opened.pieces(given if is_json else list(columns), has_others=True):
+            if is_json:
+                columns = headers.add_keys(file, options, piece.columns, types)
             if piece.faults and first_fault is None:
                 number, fault = min(piece.faults.items())
                 record = next(record for record in piece.records() if record.number == number)
@@ -411,12 +439,11 @@ def columns_in(
     if not types:
         hint = "Make the table by CREATE TABLE."
         raise first_fault or DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint=hint)
-    keys = tuple(types) if options.format == "jsonl" else ()
     chosen = _chosen(headers.in_order(types), only)
     warnings = [doubt for name in chosen if (doubt := doubts.get(name)) and types[name].type() == TEXT]
     warnings += [unnamed[name] for name in chosen if name in unnamed]
     wanted = [WantedColumn(name, options.types.get(name.lower()) or types[name].type(), nullable=True) for name in chosen]
-    return FoundColumns(wanted, keys, warnings)
+    return FoundColumns(wanted, headers.keys, warnings)
 
 
 def inferred_source(
@@ -488,7 +515,8 @@ def _ambiguous_numbers(array: "pa.Array", name: str) -> dict[int, Fault]:
         return {}
     hint = "Give DECIMAL ',' or DECIMAL '.' (--decimal)."
     found = [at for at, one in enumerate(is_grouped.to_pylist()) if one]
-    return {at: Fault(name, f'"{array[at].as_py().decode()}" may have a decimal point, or one between thousands', hint) for at in found}
+    doubt = "may have a decimal point, or one between thousands"
+    return {at: Fault(name, f'"{array[at].as_py().decode()}" {doubt}', hint, may_be_ignored=False) for at in found}
 
 
 def _rows_without_values(piece: Piece, bad: Mapping[int, Fault]) -> frozenset[int]:

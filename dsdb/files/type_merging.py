@@ -5,17 +5,18 @@
     int64, double       ─▶  double                list<null>, list<int8>               ─▶  list<int8>
 
 Invariants:
+- Fields of structs match by name as columns do (`column_matching`).
 - No number or time is rounded.  A value that the common type does not hold, such as a huge integer among doubles, raises an error.
 - Text is never parsed, because "01067" would become 1067.  So text after another type is refused.
 """
 
 import enum
 from decimal import Decimal
-from functools import reduce
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.files.column_matching import matched
 from dsdb.files.decimal_columns import DIGITS_MAX, WIDE_DIGITS_MAX
 from dsdb.sql.rows.arrow_input import is_list
 from dsdb.sql.rows.nested_leaves import parts_of, with_parts
@@ -69,7 +70,7 @@ _TESTS = (
 NUMBERS = frozenset({Family.INTEGER, Family.DECIMAL, Family.FLOAT})
 _MOMENTS = frozenset({Family.DATE, Family.TIMESTAMP, Family.TIMESTAMPTZ})
 _SPELLED = NUMBERS | _MOMENTS | {Family.BOOL, Family.TIME, Family.BINARY, Family.TEXT}
-"""A column of text takes these in later files, as Arrow spells them."""
+"""A column of text takes these in later files, as DuckDB spells them."""
 
 
 class NoCommonTypeError(Exception):
@@ -125,9 +126,12 @@ def _common_in_family(family: Family, earlier: pa.DataType, later: pa.DataType) 
         case Family.MAP:
             return pa.map_(common_type(earlier.key_type, later.key_type), common_type(earlier.item_type, later.item_type))
         case Family.STRUCT:
-            fields = [*earlier, *later]
-            names = dict.fromkeys(field.name for field in fields)
-            return pa.struct([(name, reduce(common_type, [field.type for field in fields if field.name == name])) for name in names])
+            names = {own: name for name, own in matched(earlier.names, later.names).items()}
+            kinds = {field.name: field.type for field in earlier}
+            for field in later:
+                name = names.get(field.name, field.name)
+                kinds[name] = common_type(kinds.get(name, field.type), field.type)
+            return pa.struct(kinds.items())
         case _:
             raise NoCommonTypeError
 
@@ -164,7 +168,8 @@ def converted(values: pa.Array, wanted: pa.DataType) -> pa.Array:
     if isinstance(values, pa.ExtensionArray):
         return converted(values.storage, wanted)
     if pa.types.is_struct(wanted):
-        own = dict(zip(values.type.names, parts_of(values)))
+        parts = dict(zip(values.type.names, parts_of(values)))
+        own = {name: parts[there] for name, there in matched(wanted.names, values.type.names).items()}
         fields = [converted(own.get(field.name, pa.nulls(len(values))), field.type) for field in wanted]
         return pa.StructArray.from_arrays(fields, names=wanted.names, mask=values.is_null())
     if pa.types.is_nested(wanted):
@@ -178,6 +183,8 @@ def _converted_leaves(values: pa.Array, wanted: pa.DataType) -> pa.Array:
         values = values.cast(pa.int8())
     if pa.types.is_float16(values.type):
         values = values.cast(pa.float32())
+    if family_of(wanted) is Family.TEXT:
+        return _as_texts(values).cast(wanted)
     if pa.types.is_timestamp(wanted):
         return as_timestamps(values, wanted)
     if pa.types.is_temporal(wanted):
@@ -185,6 +192,20 @@ def _converted_leaves(values: pa.Array, wanted: pa.DataType) -> pa.Array:
     if pa.types.is_floating(wanted) and not pa.types.is_floating(values.type):
         return _as_doubles(values)
     return values.cast(wanted)
+
+
+def _as_texts(values: pa.Array) -> pa.Array:
+    """Spell values as DuckDB does: 1.0 with its point, decimals without an exponent, and times without zeros at their end."""
+    family = family_of(values.type)
+    if family is Family.TIMESTAMPTZ:
+        values = values.view(pa.timestamp(values.type.unit))
+    texts = values.cast(pa.large_string())
+    if family in (Family.FLOAT, Family.DECIMAL):
+        is_float = family is Family.FLOAT
+        return pa.array([text and (repr(float(text)) if is_float else f"{Decimal(text):f}") for text in texts.to_pylist()], texts.type)
+    if family in (Family.TIME, Family.TIMESTAMP, Family.TIMESTAMPTZ):
+        texts = pc.replace_substring_regex(texts, r"\.0+$|(\.\d*[1-9])0+$", r"\1")
+    return pc.replace_substring_regex(texts, r"(\d)$", r"\1+00") if family is Family.TIMESTAMPTZ else texts
 
 
 def _refuse_nanoseconds(times: pa.Array) -> None:

@@ -79,3 +79,5 @@ SELECT o."at" AT TIME ZONE 'UTC', o."any", o.more FROM 'mixed.json'
 SELECT tags || tags, concat(tags, tags), tags = ['b'] FROM @
 FROM "f.csv"
 SELECT (SELECT max(z) FROM read_csv('f.csv', header = true))
+FROM read_json('user.json', columns = {userid: 'INT', n: 'INT'})
+SELECT v.a, l[1].b AS b FROM read_parquet(['lower.parquet', 'upper.parquet'], union_by_name = true)

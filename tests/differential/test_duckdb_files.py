@@ -26,6 +26,9 @@ TEXTS = {
     "twice.csv": "a,b,a,\n1,2,3,4\n",
     "local.csv": "d|ts|n\n01/02/2024|03/04/2024 10:00|NA\n",
     "faulty.csv": "n,w\n1,a\nx,b\n3\n4,d\n",
+    "user.json": '{"userId": 1, "n": 2}',
+    "upper.json": '{"id": 1, "Place": {"x": 1}}',
+    "lower.json": '{"id": 2, "place": {"y": 2}}',
     "mixed.json": '{"mixed": [1, "a"], "o": {"at": "2024-01-01T10:00:00+02:00", "any": 1}}\n{"o": {"any": "x", "more": true}}',
     "array.json": '[{"id": 1, "done": true, "tags": ["a"]},\n{"id": 2, "done": false, "tags": []}]',
 }
@@ -39,6 +42,8 @@ COPY (SELECT range AS id,
     ['b', 'a', NULL][:range] AS tags, [{k: 'k' || i, v: i} FOR i IN range(range)] AS items, [[id, 2], [3]] AS grid FROM range(4))
     TO 'nested.parquet';
 COPY (FROM 'nested.parquet') TO 'nested.json';
+COPY (SELECT {a: 1} AS v, [{b: 1}] AS l) TO 'lower.parquet';
+COPY (SELECT {A: 2.5e0} AS v, [{B: 2}] AS l) TO 'upper.parquet';
 COPY (SELECT MAP {'zz': 1, 'a': 2} AS m, {ts: TIMESTAMP '2024-01-01 10:00:00.5', price: 1.50, bytes: 'a\\x00'::blob, span: TIME '01:02',
     flags: [true]} AS s) TO 'typed.parquet'
 """
@@ -122,6 +127,8 @@ def test_the_default_dialect_has_the_options_and_keeps_its_names(both):
         ("read_csv('f.csv', nullstr = ['a', 'b'])", "takes one value"),
         ("read_csv('f.csv', filename = 'Z')", 'has a column "Z"'),
         ("read_csv('f.csv', null_padding = true)", "can only be false"),
+        ("read_csv('f.csv', ignore_error = true)", "IGNORE_ERRORS, COLUMNS"),
+        ("read_csv('faulty.csv', types = {n: 'INT'})", "with ignore_errors = true"),
         ("read_csv(['f.csv', 'absent.csv'])", "no such file"),
         ("read_parquet('f.parquet', all_varchar = true)", "no option for parquet"),
         ("read_parquet('parts/*/*/*', hive_types = {year: UUID})", "do not fit"),
@@ -139,6 +146,32 @@ def test_an_option_that_cannot_apply_is_refused(both, source, words):
 def test_ignored_rows_get_a_warning(both):
     both.ours.execute("FROM read_csv('faulty.csv', types = {n: 'INT'}, ignore_errors = true)")
     assert "bad rows are left out; the first is: faulty.csv, line 3" in both.ours.notices[-1]
+
+
+@pytest.mark.parametrize(
+    ("type_", "kept", "dropped"),
+    [
+        ("INT", "1.5", "99999999999"),
+        ("INT", "1e3", "NaN"),
+        ("DOUBLE", "1_000.5", "1,5"),
+        ("DATE", "01/02/2024", "2024-02-31"),
+        ("TIMESTAMP", "13/02/2024 10:00:00", "never"),
+        ("INT[]", "[1, 2]", "x"),
+        ("JSON", "[1,]", "{"),
+    ],
+)
+def test_only_rows_that_duckdb_leaves_out_are_ignored(both, type_, kept, dropped):
+    text = f"FROM read_csv('one.csv', header = true, types = {{a: '{type_}'}}, ignore_errors = true)"
+    Path("one.csv").write_text(f'k,a\n1,"{dropped}"\n')
+    assert both.ours.execute(text).fetchall() == both.theirs.execute(text).fetchall() == []
+    Path("one.csv").write_text(f'k,a\n1,"{kept}"\n')
+    assert both.theirs.execute(text).fetchall()
+    with pytest.raises(dsdb.DataError, match=r"DuckDB would keep|DATE_FORMAT"):
+        both.ours.execute(text)
+
+
+def test_nested_values_of_keys_in_another_case_have_fields(both):
+    assert answer(both.ours, "SELECT place.x, place.y FROM read_json(['upper.json', 'lower.json'])")[1] == [(1, None), (None, 2)]
 
 
 def test_the_dialect_is_found_by_every_kind_of_connection(both):

@@ -18,7 +18,7 @@ from click.testing import CliRunner
 import dsdb
 from dsdb.cli.main import main
 from dsdb.driver.connection import Connection
-from dsdb.files import row_files
+from dsdb.files import row_files, text_files
 
 
 @pytest.fixture(scope="module")
@@ -176,6 +176,50 @@ def test_text_takes_later_numbers_with_a_warning(db: Connection) -> None:
     parts(["01067"], [2])
     assert rows(db, "SELECT v FROM '*.parquet' ORDER BY id") == [("01067",), ("2",)]
     assert ["so all are read as" in notice for notice in db.notices] == [True]
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        [1.0, 1e20, 1e-7, -0.0, float("nan"), None],
+        pa.array([0.1, 16777216.0], pa.float32()),
+        [Decimal("0.00000001"), Decimal(0)],
+        [datetime(2024, 1, 1, 10), datetime(2024, 1, 1, 10, 0, 0, 500_000)],
+        [datetime(2024, 1, 1, 10, tzinfo=UTC)],
+        [datetime(2024, 1, 1, 10, 0, 20).time()],
+    ],
+)
+def test_values_after_text_are_spelled_as_by_duckdb(db: Connection, values: Any) -> None:
+    pq.write_table(pa.table({"v": ["a"]}), "0.parquet")
+    pq.write_table(pa.table({"v": values}), "1.parquet")
+    text = "SELECT v FROM read_parquet('*.parquet', union_by_name = true)"
+    with duckdb.connect() as engine:
+        assert rows(db, text) == engine.execute(f"SET TimeZone = 'UTC'; {text}").fetchall()
+
+
+def test_keys_of_json_files_match_in_any_case(db: Connection, store: str) -> None:
+    Path("1.json").write_text('{"id": 1, "Name": "a"}')
+    Path("2.json").write_text('{"ID": 2, "name": "b"}')
+    expected = [(1, "a"), (2, "b")]
+    assert rows(db, "SELECT * FROM '*.json'") == expected
+    assert rows(db, """SELECT "Name" FROM '*.json'""") == [("a",), ("b",)]
+    CliRunner().invoke(main, ["import", "t", "*.json", "--create", "--url", store])
+    assert rows(db, "SELECT * FROM t ORDER BY 1") == expected
+    for columns in ("", "(id, name)"):
+        db.execute("DROP TABLE t; CREATE TABLE t (id int, name text)")
+        db.execute(f"COPY t {columns} FROM '*.json'")
+        assert rows(db, "SELECT * FROM t ORDER BY 1") == expected
+
+
+def test_two_spellings_in_one_json_file_or_table_are_two_columns(db: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(text_files, "BLOCK_BYTES", 16)
+    Path("1.json").write_text('{"Q": 1}')
+    Path("2.json").write_text('{"q": "a"}\n' * 20 + '{"Q": 2}')
+    assert rows(db, """SELECT sum("Q"), count(q) FROM '*.json'""") == [(3, 20)]
+    Path("2.json").write_text('{"q": "a"}')
+    db.execute('CREATE TABLE t ("Q" int, q text)')
+    db.execute("COPY t FROM '*.json'")
+    assert rows(db, "SELECT * FROM t ORDER BY 1") == [(1, None), (None, "a")]
 
 
 def write_frames(suffix: str, *frames: dict[str, list[Any]]) -> None:
