@@ -661,8 +661,9 @@ def test_scan_chunks_of_large_rows_are_short(directory: Path, made: str, reverse
 
 
 def test_syncs_hand_a_growing_table_file_to_the_disk_in_steps(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    steps = []
-    monkeypatch.setattr(write_back, "STEP_BYTES_MAX", 1 << 16)
+    # On a busy machine the file grows by only a few kilobytes between two steps.
+    steps, step = [], 512
+    monkeypatch.setattr(write_back, "STEP_BYTES_MAX", step)
     monkeypatch.setattr(write_back, "begin_writing", lambda _file, begin, end: steps.append((begin, end - begin)))
     monkeypatch.setattr("dsdb.storage.engine.rocksdb_options.TABLE_BYTES_PER_S_MAX", 20 << 20)
     with contextlib.closing(RocksEngine.open(directory, create=True)) as engine:
@@ -673,10 +674,10 @@ def test_syncs_hand_a_growing_table_file_to_the_disk_in_steps(directory: Path, m
             while flush.is_alive():
                 engine.sync()
                 flush.join(write_back.STEP_S)
-            if (1 << 16, 1 << 16) in steps:
+            if (step, step) in steps:
                 break
-    assert {(0, 1 << 16), (1 << 16, 1 << 16)} <= set(steps)
-    assert max(size for _, size in steps) == 1 << 16
+    assert {(0, step), (step, step)} <= set(steps)
+    assert max(size for _, size in steps) == step
 
 
 @pytest.mark.parametrize("call", [RocksEngine.flush, lambda engine: engine.compact(Family.DELTA, *EVERYTHING)], ids=["flush", "compact"])
