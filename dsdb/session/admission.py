@@ -91,8 +91,10 @@ PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
 EARLY_AGE_PART, RUNNING_KEPT = 0.5, 3 * GIVEN_UP_MIN
 """A client gives up *early* if its statement has less than this part of the transaction's age.  Clients limit whole transactions if
 GIVEN_UP_MIN of the last so many have done that."""
+KILL_S = 0.25
+"""The clients of a killed program leave within this time and two iterations of the loop.  Those with a limit leave one after another."""
 TRANSACTIONS_LIMITED_S = 30.0
-"""That evidence expires after this time.  The queue cannot renew it, because clients of both kinds give up there."""
+"""That evidence expires after this time.  After the first wave the queue cannot renew it, because clients of both kinds give up there."""
 
 TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
@@ -159,6 +161,8 @@ class _Waiter(Pending[bool], kw_only=True):
     """When its client began to wait, perhaps for its log-in."""
     is_probe: bool
     is_retry: bool
+    is_new: bool
+    """Its client has just connected, and may have waited for an unknown time before the node accepted it."""
 
 
 class Overload:
@@ -182,8 +186,8 @@ class Overload:
         """The last clients that have given up on admitted transactions: when, and the transaction's age; infinite unless that was early."""
         self._early_s = 0.0
         """The mean of these ages at the last evidence."""
-        self._early_since = -math.inf
-        """When the first evidence of this series came."""
+        self._lasts_from = -math.inf
+        """From then on this series of evidence is too long to come from a program that was killed."""
         self._short_waits = 0
         """Consecutive clients that have given up in the queue after much less time than that."""
 
@@ -194,17 +198,20 @@ class Overload:
         if len(early) < GIVEN_UP_MIN:
             return
         if now > self.limits_transactions_until + OVERLOAD_S_MIN:
-            self._early_since = now
+            self._lasts_from = now + KILL_S + 2 * lag_s
         # A program that is killed gives up only once, so the first evidence delays others for no longer than a statement takes.
-        lasts_s = TRANSACTIONS_LIMITED_S if self.patience_s and now >= self._early_since + CONFIRMED_S else STALLED_S + 2 * lag_s
+        lasts_s = TRANSACTIONS_LIMITED_S if self.patience_s and now >= self._lasts_from else STALLED_S + 2 * lag_s
         self.limits_transactions_until, self._early_s = max(self.limits_transactions_until, now + lasts_s), sum(early) / len(early)
 
-    def note_queued(self, waited_s: float) -> None:
+    def note_queued(self, now: float, waited_s: float) -> None:
         """Count a client that gives up in the queue."""
         self._short_waits = self._short_waits + 1 if waited_s < EARLY_AGE_PART * self._early_s else 0
         if self._short_waits >= GIVEN_UP_MIN:
             # Clients that limit transactions would wait as long here.  So a pause of the node had failed their statements.
             self.limits_transactions_until, self._early_s = -math.inf, 0.0
+        elif self.patience_s and 0 < PATIENCE_KEPT * self._early_s <= waited_s and 0 <= now - self._lasts_from < CONFIRMED_S:
+            # The first wave goes on in the queue, so no program was killed.
+            self.limits_transactions_until = max(self.limits_transactions_until, now + TRANSACTIONS_LIMITED_S)
 
     def note(self, now: float, tenant: Tenant, waited_s: float, *, weight: int, clients: int, queued: int) -> None:
         """Count a client that gives up.  weight: for how many it stands; clients: all that wait or run; queued: its tenant's."""
@@ -262,6 +269,8 @@ class Admission(TransactionSlots):
         self.swept_at = -math.inf
         self._lag_s = self._last_lag_s = 0.0
         """The average lag of the sweeps, and the last one."""
+        self._crowd_leaves_at = -math.inf
+        """Until then transactions may run that began before the slots were cut.  Their ages do not tell how many slots are right."""
         self.is_busy = False
         """Whether short statements fill the node."""
         self._rates: dict[Tenant, float] = {}
@@ -343,8 +352,8 @@ class Admission(TransactionSlots):
         tenant, now = _tenant_of(session), trio.current_time()
         is_retry = session.has_waited_in_vain and now - session.admitted_at < RETRY_S
         requested_at = session.connected_at if now - session.connected_at < min(self._overload.patience_s, REFUSAL_S_MAX) else now
-        is_probe = not self.queued % PROBE_EVERY
-        waiter = _Waiter(since=now, requested_at=requested_at, is_probe=is_probe, is_retry=is_retry)
+        is_probe, is_new = not self.queued % PROBE_EVERY, now - session.connected_at < PATIENCE_S_MAX
+        waiter = _Waiter(since=now, requested_at=requested_at, is_probe=is_probe, is_retry=is_retry, is_new=is_new)
         self.waiting[session] = self._queues.setdefault(tenant, OrderedDict())[session] = waiter
         session.admitted_at, session.connected_at = math.inf, -math.inf
         if session in self.slots:
@@ -428,7 +437,9 @@ class Admission(TransactionSlots):
             waited_s = min(max(waited_s, queued_s), queued_s + CONFIRMED_S)
         self.note_failure(session)
         is_crowded = self.waiting or overload.patience_s or len(self._contenders) >= SLOTS
-        if waiter is not None or (is_crowded and (session in self._contenders or session in self.slots) and waited_s >= REFUSAL_S_MIN):
+        # A lagging loop sweeps between a client's last short statement and the end of its session, and finds it idle.
+        has_competed = session in self._contenders or session in self.slots or statement_s < self.stalled_s
+        if waiter is not None or (is_crowded and has_competed and waited_s >= REFUSAL_S_MIN):
             tenant = _tenant_of(session)
             weight = PROBE_EVERY if waiter is not None and waiter.is_probe and overload.is_confirmed and tenant in overload.impatient else 1
             clients, queued = len(self.waiting) + len(self._contenders), len(self._queues.get(tenant, ()))
@@ -436,18 +447,15 @@ class Admission(TransactionSlots):
                 # Nothing commits until the order changes, and that causes no errors.  So it needs less evidence than refusals do.
                 clients = min(clients, round(sum(self._rates.values())))
             overload.note(now := trio.current_time(), tenant, waited_s, weight=weight, clients=clients, queued=queued)
+            was_limited = now < overload.limits_transactions_until
             if waiter is None:
-                self._note_running(now, waited_s, statement_s)
-            else:
-                overload.note_queued(waited_s)
-
-    def _note_running(self, now: float, transaction_s: float, statement_s: float) -> None:
-        # The statement may have waited in its socket for a whole iteration of the loop.
-        statement_s = max(statement_s, now - self.swept_at, self._last_lag_s)
-        was_limited = now < self._overload.limits_transactions_until
-        self._overload.note_running(now, transaction_s=transaction_s, statement_s=statement_s, lag_s=self._last_lag_s)
-        if not was_limited and now < self._overload.limits_transactions_until and not self._fixed_limit:
-            self.limit = min(self.limit, SLOTS)
+                # The statement may have waited in its socket for a whole iteration of the loop.
+                statement_s = max(statement_s, now - self.swept_at, self._last_lag_s)
+                overload.note_running(now, transaction_s=waited_s, statement_s=statement_s, lag_s=self._last_lag_s)
+            elif not waiter.is_new:
+                overload.note_queued(now, waited_s)
+            if not was_limited and now < overload.limits_transactions_until and self.limit > SLOTS and not self._fixed_limit:
+                self.limit, self._crowd_leaves_at = SLOTS, now + min(waited_s, COUNTED_S)
 
     @property
     def is_calm(self) -> bool:
@@ -499,10 +507,11 @@ class Admission(TransactionSlots):
             self._keep_short(0.0, min(max(LAG_SAFE_S / max(lag_s, remote_lag_s, LAG_BUSY_S), 1.0), RISE_MAX))
 
     def _keep_transactions_short(self, lag_s: float, age_s: float) -> None:
+        has_crowd = self.swept_at < self._crowd_leaves_at
         is_lagging = lag_s > (LAG_BUSY_S if self.is_busy and age_s > AGE_HIGH_S else LAG_HIGH_S)
-        if is_lagging and self.limit >= SLOTS_LAGGING and not self._is_too_old(age_s):
+        if is_lagging and self.limit >= SLOTS_LAGGING and (has_crowd or not self._is_too_old(age_s)):
             self.limit = max(self.limit * FALL, SLOTS_LAGGING)
-        else:
+        elif not has_crowd:
             self._keep_short(age_s, RISE)
 
     def _is_too_old(self, age_s: float) -> bool:

@@ -1,4 +1,7 @@
-"""A load that version 0.5 finishes within its timeouts gets no error from this code, and the search notices that it does from 0.6."""
+"""A load that version 0.5 finishes within its timeouts gets no error from this code, and the search notices that it does from 0.6.
+
+A load that no version finishes commits again soon after its first clients have given up.
+"""
 
 import shutil
 import sys
@@ -7,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.released.loads.__main__ import Version
-from tests.released.loads.load import Load
+from tests.released.loads.load import CLIENT_TRANSACTION, Load
 from tests.released.sources import ROOT
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux" or not shutil.which("cc"), reason="needs Linux and cc")]
@@ -20,3 +23,11 @@ def test_a_crowd_with_long_transactions_reaches_no_statement_timeout(code: str, 
     outcome = Version(code, tmp_path / "tree").run(LOAD)
     assert sum(outcome.commits) > 5
     assert bool(outcome.errors) == has_errors, outcome
+
+
+def test_commits_resume_after_the_first_wave_of_clients_that_give_up(tmp_path: Path) -> None:
+    """The node can finish about 50 a second.  The clients of the first transactions give up in the third second."""
+    load = Load(slowdown=2.5, connections=200, write_part=0.5, start_s=1.3, seconds=5, timeouts_s={CLIENT_TRANSACTION: 2.0})
+    outcome = Version(str(ROOT), tmp_path / "tree").run(load)
+    assert outcome.errors[CLIENT_TRANSACTION] > 150
+    assert sum(outcome.commits[3:]) > 50, outcome
