@@ -184,6 +184,8 @@ class NodeLease:
         self._renewing = trio.Lock()
         self._call_ended: trio.Event | None = None
         """Of the one call of `renew` that takes that lock.  The others wait here, as a lock lets only one go in a loop iteration."""
+        self._waiting_calls = 0
+        """Those others.  One of them goes on if that call is cancelled."""
         self._renewals = 0
         """Number of renewals begun."""
         self._has_renewed = False
@@ -275,7 +277,7 @@ class NodeLease:
     async def confirm(self) -> None:
         """Wait until the catalogue has all changes that were acknowledged before the call.  Raises what `renew` raises."""
         self._is_used = True
-        if self.is_old and self._renewing.locked() and self._row is not None:
+        if self.is_old and (self._renewing.locked() or self._waiting_calls) and self._row is not None:
             # On a busy node a renewal may be late.  A timestamp is quicker than the next one.
             expiration = self._row.expiration
             if await retried(self._fresh_timestamp) <= expiration:
@@ -309,7 +311,11 @@ class NodeLease:
             # A new lease row would fail the commit of a change that has a promise.
             await self.wait_for_promised()
             if self._call_ended is not None:
-                await self._call_ended.wait()
+                self._waiting_calls += 1
+                try:
+                    await self._call_ended.wait()
+                finally:
+                    self._waiting_calls -= 1
                 if self._has_renewed_since(asked, failures):
                     return
                 continue
