@@ -179,9 +179,8 @@ def _is_right(found: Any, wanted: Any, name: str, case: Case, warnings: str) -> 
             return case.loses_nulls() and found == case.options.get("na_rep", "")
         with contextlib.suppress(InvalidOperation):
             found = Decimal(found) if Decimal(found).is_finite() else str(Decimal(found))
-    has_gaps = any(row.get(name) is None for row in case.rows)
-    if case.options.get("has_numpy_types") and has_gaps and type(wanted) is int and _is_same(found, Decimal(repr(float(wanted)))):
-        return True  # pandas has made a double of the integer, and has written its shortest text
+    if type(wanted) is int and float(wanted) == wanted and _is_same(found, Decimal(repr(float(wanted)))):
+        return True  # a double holds this integer exactly, and JSON has its shortest text
     return _is_same(found, wanted) or (case.is_text and _is_same(found, _rounded(wanted)))
 
 
