@@ -232,6 +232,9 @@ bench: $(STAMP)-bench ## dsdb beside etcd, PostgreSQL, Galera and SQLite
 bench-tpch: $(STAMP)-bench ## TPC-H
 	$(RUN) bench.tpch $(ARGS)
 
+bench-tpcds: $(STAMP)-bench ## TPC-DS and other large queries on one, three and six nodes, beside DuckDB
+	$(RUN) bench.tpcds $(ARGS)
+
 everyday: $(STAMP) ## statements of ORMs, pgbench and sysbench, and on skewed tables, beside PostgreSQL
 	$(RUN) bench.everyday $(ARGS)
 

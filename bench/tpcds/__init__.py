@@ -1,0 +1,1 @@
+"""Large queries on one node and on several, beside DuckDB."""
