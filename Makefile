@@ -189,7 +189,7 @@ harmless: $(STAMP) ## queries with redundant brackets, sub-queries and changes o
 grammar: $(STAMP) ## mutated statements, and keywords as names
 	$(RUN) tests.differential.grammar $(SEARCH)
 
-cliffs: $(STAMP) ## statements for which dsdb reads far more rows
+cliffs: $(STAMP) ## statements that take ten times PostgreSQL's processor time
 	$(RUN) tests.differential.cliffs $(SEARCH)
 
 lives: $(STAMP) ## generated lives of a database, with all features together

@@ -1,1 +1,1 @@
-"""The search for cliffs: statements for which dsdb reads far more rows than PostgreSQL."""
+"""The search for cliffs: statements that cost dsdb far more than PostgreSQL."""

@@ -1,9 +1,9 @@
-"""`python -m tests.differential.cliffs`: search for statements for which dsdb reads far more rows than PostgreSQL.
+"""`python -m tests.differential.cliffs`: search for statements that cost dsdb far more than PostgreSQL.
 
-    the applications' statements, then one generated statement for each seed ─▶ both databases ─▶ answers, rows read ─▶ shrink ─▶ kinds
+    the applications' statements, then one generated statement for each seed ─▶ both databases ─▶ answers, costs ─▶ shrink ─▶ kinds
 
-A cliff reads over ten times PostgreSQL's rows, and over 1,000.  Another answer, an error and a timeout are faults too.
-Only a timeout depends on the machine's speed.
+A cliff takes over ten times PostgreSQL's processor time, and over 20 ms.  Another answer, an error and a timeout are faults too.
+With `--measure rows` a cliff reads over ten times PostgreSQL's rows, and over 1,000.  Then only a timeout depends on the machine's speed.
 """
 
 import itertools
@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
+from pathlib import Path
 
 import click
 
@@ -19,7 +20,7 @@ from bench.everyday import ordinary, recording, shop
 from bench.everyday.replay import Statement
 from bench.everyday.skewed import ROWS_MIN, Skewed
 from bench.sides.port import end_servers_on_sigterm
-from tests.differential.cliffs.databases import INVALID, Databases, Verdict, bound
+from tests.differential.cliffs.databases import INVALID, Databases, Measure, Verdict, bound
 from tests.differential.cliffs.findings import Finding, generated, shrunk, summary
 from tests.differential.cliffs.relations import Schema
 from tests.differential.postgres import NoPostgresError
@@ -35,7 +36,9 @@ COST_PER_EVENT = 0.5
 @click.option("--minutes", type=click.FloatRange(min=0), default=1.0, show_default=True, help="How long to generate statements.")
 @click.option("--count", type=click.IntRange(min=0), help="Generate so many statements, however long they take.")
 @click.option("--seed", type=int, help="Of the first statement; the next ones have the following seeds.  [default: random]")
-@click.option("--rows", type=click.IntRange(min=ROWS_MIN), default=30_000, show_default=True, help="Of the largest table.")
+@click.option("--rows", type=click.IntRange(min=ROWS_MIN), default=300_000, show_default=True, help="Of the largest table.")
+@click.option("--measure", type=click.Choice([each.value for each in Measure]), default="time", show_default=True, help="What a cliff costs.")
+@click.option("--store", type=click.Path(file_okay=False, path_type=Path), help="Keep dsdb's rows in this folder, for the next search.")
 @click.option("--replay", type=int, multiple=True, metavar="SEED", help="Only the statement of this seed; may be repeated.")
 @click.option("--sql", multiple=True, help="Only this statement, with parameters as ?{literal}; may be repeated.")
 @click.option("--only", multiple=True, metavar="NAME", help="Only the applications' operations whose names contain this; may be repeated.")
@@ -48,6 +51,8 @@ def main(
     count: int | None,
     seed: int | None,
     rows: int,
+    measure: str,
+    store: Path | None,
     replay: tuple[int, ...],
     sql: tuple[str, ...],
     only: tuple[str, ...],
@@ -56,7 +61,7 @@ def main(
     timeout: int,
     plans: bool,
 ) -> None:
-    """Compare the answers of dsdb and PostgreSQL, and the rows that they read.  Fails if it finds a fault."""
+    """Compare the answers of dsdb and PostgreSQL, and their costs.  Fails if it finds a fault."""
     is_chosen, names = bool(replay or sql or only), [*recording.NAMES, *ordinary.NAMES]
     names = [name for name in names if any(part in name for part in only)] if is_chosen or no_applications else names
     if only and not names:
@@ -64,7 +69,8 @@ def main(
     end_servers_on_sigterm()
     with ExitStack() as stack:
         try:
-            search = Search(Databases(stack), Skewed(rows), shows_all=is_chosen, shows_plans=plans)
+            databases = Databases(stack, Measure(measure), store and store / f"{rows}{'-not-analyzed' * no_analyze}")
+            search = Search(databases, Skewed(rows), shows_all=is_chosen, shows_plans=plans)
         except NoPostgresError as error:
             raise click.ClickException(str(error)) from error
         for name, statement in search.load(names, timeout, analyzes=not no_analyze):

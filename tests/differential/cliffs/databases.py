@@ -4,13 +4,17 @@ Invariants:
 - A write is rolled back, so every statement meets the same rows.
 """
 
+import enum
+import hashlib
 import re
+import statistics
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import date, datetime
 from decimal import Decimal
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import psycopg
@@ -18,13 +22,16 @@ from psycopg.conninfo import conninfo_to_dict
 
 from bench.everyday.replay import Statement, comparable
 from bench.everyday.tools import execute
-from dsdb.testing import Server
+from bench.machine import precise_cpu_s
+from dsdb.testing.node import Node
 from tests.differential.cliffs.conditions import SETTING
 from tests.differential.cliffs.rows_read import rows_read
 from tests.differential.postgres import run_postgres
 
-FACTOR, ROWS_MIN = 10, 1_000
-"""A cliff reads more than so many times PostgreSQL's rows, and more than so many rows."""
+FACTOR, TIME_MS_MIN, ROWS_MIN = 10, 20, 1_000
+"""A cliff costs more than so many times as much as in PostgreSQL, and more than so much processor time or so many rows."""
+TIMED_RUNS = 3
+"""The time of a slow statement is the median of so many runs.  The first one also plans it, and any may meet background work."""
 RESULT_ROWS_MAX = 2_000
 """Statements that give or write more rows are left out: they take long, and both databases must read much."""
 CLIFF, ANSWER, ERROR, TIMEOUT = "cliff", "other answer", "error", "timeout"
@@ -36,14 +43,46 @@ _PARAMETER = re.compile(r"\?\{(.*?)\}")
 _WRITE = re.compile(r"\b(INSERT|UPDATE|DELETE|MERGE)\b", re.IGNORECASE)
 
 
+class Measure(enum.Enum):
+    """What a statement costs.  The rows that it reads are the same on every machine, but a large scan may be the quicker plan."""
+
+    TIME = "time"
+    ROWS = "rows"
+
+
 class Verdict(NamedTuple):
     """The result of a comparison.  fault: of dsdb, or empty.  skipped: why dsdb did not get the statement."""
 
     fault: str = ""
     detail: str = ""
     skipped: str = ""
-    ours: int = 0
-    theirs: int = 0
+
+
+class _Run(NamedTuple):
+    """One run of a statement.  rows: that it gave or wrote.  time_ms: of the server's processor."""
+
+    answer: object
+    rows: int
+    time_ms: float
+
+
+class _Session(NamedTuple):
+    """A connection, and the process that serves it."""
+
+    connection: psycopg.Connection
+    pid: int
+
+    def run(self, statement: Statement) -> _Run:
+        """Raises psycopg.Error."""
+        begun = precise_cpu_s(self.pid)
+        with _run(self.connection, statement) as cursor:
+            count, rows = cursor.rowcount, cursor.fetchall() if cursor.description else []
+        time_ms = 1000 * (precise_cpu_s(self.pid) - begun)
+        return _Run(comparable(statement.sql, count, rows), count, time_ms)
+
+    def median_ms(self, statement: Statement, first: _Run) -> float:
+        """Raises psycopg.Error."""
+        return statistics.median([first.time_ms, *[self.run(statement).time_ms for _ in range(TIMED_RUNS - 1)]])
 
 
 def bound(text: str) -> Statement:
@@ -62,59 +101,75 @@ def _value(literal: str) -> object:
 
 
 class Databases:
-    """Both servers, until a stack is closed.  Raises NoPostgresError."""
+    """Both servers, until a stack is closed.  store: the folder that keeps dsdb's rows for later searches.  Raises NoPostgresError."""
 
-    def __init__(self, stack: ExitStack) -> None:
-        self._stack = stack
-        port = conninfo_to_dict(stack.enter_context(run_postgres()))["port"]
+    def __init__(self, stack: ExitStack, measure: Measure, store: Path | None = None) -> None:
+        self._stack, self._measure = stack, measure
+        port = conninfo_to_dict(stack.enter_context(run_postgres(settings={"shared_buffers": "256MB"})))["port"]
         self.postgres_url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
-        self._our_url = stack.enter_context(Server()).url
+        self._store, self._node = store, Node(store and store / "node")
+        stack.callback(self._node.kill)
+        self._node.start()
         self._cost_max = 0.0
 
     def load(self, script: Iterable[str], *, only_postgres: Iterable[str] = ()) -> None:
-        """Run a script on both, and then more on PostgreSQL."""
+        """Run a script on both, unless dsdb's store has seen it, and then more on PostgreSQL."""
         shared = list(script)
+        mark = self._store and self._store / hashlib.sha256("\n".join(shared).encode()).hexdigest()
+        ours = [] if mark and mark.exists() else shared
         with ThreadPoolExecutor() as threads:
-            list(threads.map(execute, (self._our_url, self.postgres_url), (shared, [*shared, *only_postgres])))
+            list(threads.map(execute, (self._node.database.url, self.postgres_url), (ours, [*shared, *only_postgres])))
+        if mark:
+            mark.touch()
 
     def connect(self, cost_max: float, timeout_s: int) -> None:
         """Open the sessions.  cost_max: leave out the statements that PostgreSQL expects to cost more."""
         self._cost_max = cost_max
-        self._ours, self._theirs = (
+        ours, theirs = (
             self._stack.enter_context(psycopg.connect(url, autocommit=True, prepare_threshold=None))
-            for url in (self._our_url, self.postgres_url)
+            for url in (self._node.database.url, self.postgres_url)
         )
         settings = [*_SETTINGS, f"SET statement_timeout = '{timeout_s}s'"]
-        self._ours.execute("; ".join(settings))
-        self._theirs.execute("; ".join([*settings, *_POSTGRES_SETTINGS]))
+        ours.execute("; ".join(settings))
+        theirs.execute("; ".join([*settings, *_POSTGRES_SETTINGS]))
+        self._ours, self._theirs = _Session(ours, self._node.pid), _Session(theirs, theirs.info.backend_pid)
 
-    def compare(self, statement: Statement, *, checks_answer: bool = True, is_any_size: bool = False) -> Verdict:
-        """Run a statement on both, and compare the answers and the rows read."""
+    def compare(self, statement: Statement, *, is_any_size: bool = False) -> Verdict:
+        """Run a statement on both, and compare the answers and the costs."""
         try:
-            if not is_any_size and self._is_large(_plan(self._theirs, statement, "FORMAT JSON")):
+            if not is_any_size and self._is_large(_plan(self._theirs.connection, statement, "FORMAT JSON")):
                 return Verdict(skipped=LARGE)
-            plan = _plan(self._theirs, statement)
-            if not is_any_size and plan["Actual Rows"] > RESULT_ROWS_MAX:
-                return Verdict(skipped=LARGE)
-            expected = _answer(self._theirs, statement) if checks_answer else None
+            theirs = self._theirs.run(statement)
         except psycopg.errors.QueryCanceled:
             return Verdict(skipped=LARGE)
         except psycopg.Error as error:
             return Verdict(skipped=INVALID, detail=str(error))
-        theirs = rows_read(plan)
+        if not is_any_size and theirs.rows > RESULT_ROWS_MAX:
+            return Verdict(skipped=LARGE)
         try:
-            if checks_answer and (answer := _answer(self._ours, statement)) != expected:
-                return Verdict(ANSWER, _difference(answer, expected))
-            ours = rows_read(_plan(self._ours, statement))
+            if (ours := self._ours.run(statement)).answer != theirs.answer:
+                return Verdict(ANSWER, _difference(ours.answer, theirs.answer))
+            return self._by_time(statement, ours, theirs) if self._measure is Measure.TIME else self._by_rows(statement)
         except psycopg.errors.QueryCanceled:
-            return Verdict(TIMEOUT, f"dsdb has not ended in time; PostgreSQL reads {_spelled(theirs)}")
+            return Verdict(TIMEOUT, f"dsdb has not ended in time; PostgreSQL takes {theirs.time_ms:.1f} ms")
         except psycopg.Error as error:
-            if self._ours.broken:
+            if self._ours.connection.broken:
                 raise
             return Verdict(f"{ERROR} {error.sqlstate}", str(error).splitlines()[0])
+
+    def _by_time(self, statement: Statement, ours: _Run, theirs: _Run) -> Verdict:
+        our_ms, their_ms = ours.time_ms, theirs.time_ms
+        if our_ms > TIME_MS_MIN:
+            their_ms = self._theirs.median_ms(statement, theirs)
+        if our_ms > max(FACTOR * their_ms, TIME_MS_MIN):
+            our_ms = self._ours.median_ms(statement, ours)
+        is_cliff = our_ms > max(FACTOR * their_ms, TIME_MS_MIN)
+        return Verdict(CLIFF if is_cliff else "", f"dsdb takes {our_ms:.1f} ms, PostgreSQL {their_ms:.1f}")
+
+    def _by_rows(self, statement: Statement) -> Verdict:
+        ours, theirs = (rows_read(_plan(each.connection, statement)) for each in (self._ours, self._theirs))
         is_cliff = ours.total() > max(FACTOR * theirs.total(), ROWS_MIN)
-        detail = f"dsdb reads {_spelled(ours)}; PostgreSQL {_spelled(theirs)}"
-        return Verdict(CLIFF if is_cliff else "", detail, ours=ours.total(), theirs=theirs.total())
+        return Verdict(CLIFF if is_cliff else "", f"dsdb reads {_spelled(ours)}; PostgreSQL {_spelled(theirs)}")
 
     def _is_large(self, plan: dict[str, Any]) -> bool:
         """Return whether an estimate is too large.  Even a write that is rolled back would change PostgreSQL's later plans."""
@@ -123,7 +178,7 @@ class Databases:
 
     def plans(self, statement: Statement) -> Iterator[str]:
         """Yield the lines of both plans."""
-        for name, connection in (("dsdb", self._ours), ("PostgreSQL", self._theirs)):
+        for name, (connection, _) in (("dsdb", self._ours), ("PostgreSQL", self._theirs)):
             yield f"{name}:"
             try:
                 with _run(connection, statement, "EXPLAIN (ANALYZE, TIMING OFF) ") as cursor:
@@ -142,11 +197,6 @@ def _plan(connection: psycopg.Connection, statement: Statement, options: str = "
     with _run(connection, statement, f"EXPLAIN ({options}) ") as cursor:
         document = cursor.fetchall()[0][0]
     return document[0]["Plan"]
-
-
-def _answer(connection: psycopg.Connection, statement: Statement) -> object:
-    with _run(connection, statement) as cursor:
-        return comparable(statement.sql, cursor.rowcount, cursor.fetchall() if cursor.description else [])
 
 
 def _difference(ours: Any, theirs: Any) -> str:

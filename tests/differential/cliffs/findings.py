@@ -82,7 +82,7 @@ def shrunk(databases: Databases, schema: Schema, seed: int, verdict: Verdict) ->
                 if candidate.text in tried or len(tried) >= TRIES_MAX:
                     continue
                 tried.add(candidate.text)
-                found = databases.compare(bound(candidate.text), checks_answer=verdict.fault != CLIFF)
+                found = databases.compare(bound(candidate.text))
                 if found.fault != verdict.fault:
                     continue
                 verdict, is_shorter = found, True

@@ -25,7 +25,8 @@ def test_the_search_finds_no_new_cliff_and_no_other_answer() -> None:
     except NoPostgresError as error:
         pytest.skip(str(error))
     # It has a process of its own, because it sets up Django.  The timeout is so long that a busy machine does not reach it.
-    command = [sys.executable, "-m", "tests.differential.cliffs", "--seed=1", "--count=150", f"--rows={ROWS}", "--timeout=120"]
+    options = ["--measure=rows", "--seed=1", "--count=150", f"--rows={ROWS}", "--timeout=120"]
+    command = [sys.executable, "-m", "tests.differential.cliffs", *options]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     totals = re.search(r"^\d+ statements: \d+ good, \d+ too large, (\d+) cliff;", done.stdout, re.MULTILINE)
     assert totals is not None, done.stdout + done.stderr
