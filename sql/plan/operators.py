@@ -19,14 +19,14 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 import enum
 from collections.abc import Callable, Sequence
 from functools import cached_property
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.ir.relational import SubQueryKind, own_nodes
+from dsdb.sql.ir.relational import Query, SubQueryKind, own_nodes
 from dsdb.sql.ir.scalars import AggregateCall, Scalar, SortKey
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.access.inverted_paths import InvertedPath
@@ -34,6 +34,7 @@ from dsdb.sql.plan.access.nearest_paths import NearestOrder
 from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.access.virtual_keys import Lookup
+from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.transactions import LockStrength, RowWait
@@ -232,6 +233,46 @@ class KeySearch(NamedTuple):
     budget: int
 
 
+class EarlyValue(NamedTuple):
+    """A sub-query that runs before DuckDB does.
+
+    is_list: IN or `= ANY` looks for a value among its rows.  rows_max: with more rows it cannot become a parameter.
+    """
+
+    query: Query
+    is_list: bool
+    rows_max: int
+
+
+class LatePlan(NamedTuple):
+    """The plan of an early value, or of the rest of its query.  results: the types of its columns."""
+
+    root: Operator
+    results: tuple[ResultColumn, ...]
+    assumptions: Assumptions
+
+
+class EarlyValues(Protocol):
+    """Finds the sub-queries that run before a query, and plans them and the rest when a run needs that.
+
+    after: the number of parameters before theirs.  table_count: of the query.  compiled: the executor's cache of the plans.
+    """
+
+    after: int
+    table_count: int
+    compiled: dict[object, list[Any]]
+
+    @property
+    def values(self) -> Sequence[EarlyValue]:
+        """The sub-queries; perhaps none."""
+
+    def plan_value(self, value: EarlyValue, parameters: Sequence[Datum]) -> LatePlan:
+        """Plan a sub-query.  It gives one row too many if it has more."""
+
+    def plan_rest(self, known: Sequence[EarlyValue], parameters: Sequence[Datum]) -> LatePlan:
+        """Plan the query with parameters in place of some sub-queries, in their order."""
+
+
 class DuckdbQuery(Operator, frozen=True, kw_only=True, eq=False):
     """A query that runs in stages, in DuckDB.
 
@@ -246,8 +287,17 @@ class DuckdbQuery(Operator, frozen=True, kw_only=True, eq=False):
     by_rows: Callable[[], Operator] | None = None
     is_guarded: bool = False
     searches: tuple[KeySearch, ...] = ()
+    early_values: EarlyValues | None = None
     own_cost: float = 0.0
     """What it would add to the cost of a larger query in DuckDB."""
+
+
+class Replanned(NamedTuple):
+    """What a run did in place of a `DuckdbQuery`: the plans of its early values, and that of the rest, which had these parameters."""
+
+    values: Sequence[Operator]
+    rest: Operator | None = None
+    parameters: Sequence[Datum] = ()
 
 
 class Adaptive(Operator, frozen=True, kw_only=True, eq=False):

@@ -23,6 +23,8 @@ LOOP_TOKENS_MAX = 160
 """Work for so many tokens takes some 3 ms."""
 TOKEN_CHARS = 5
 """Characters that count as a token, where the tokens are not known."""
+TABLE_TOKENS = 40
+"""Planning the tree takes as long for each table as binding so many tokens."""
 
 M = TypeVar("M")
 T = TypeVar("T")

@@ -17,7 +17,7 @@ import msgspec
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.duckdb_queries.select import batches_of
-from dsdb.sql.execute.operators.duckdb_operators import EXPLAINING
+from dsdb.sql.execute.operators.duckdb_operators import EXPLAINING, REPLANNED
 from dsdb.sql.execute.operators.duckdb_runs import run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
@@ -33,7 +33,7 @@ from dsdb.sql.plan.explain.formats import Counts, Node, Summary, document_text, 
 from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
-from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Operator, Scan, Subplan
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Operator, Replanned, Scan, Subplan
 from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -100,7 +100,7 @@ class ExplainPlan:
                 await analysis.plan_stages(execution)
             services, values = execution.services, None if self._unbound else execution.parameters
             facts = Facts(tree.names, analysis.stages, analysis.counts, services.runner.node_id, values, services.statistics.of)
-            describer = Describer(facts, has_costs=options.has_costs)
+            describer = Describer(facts._replace(replanned=analysis.replanned), has_costs=options.has_costs)
             with spending(Purpose.PLANNING):
                 node = describer.node(tree.root, (values or ())[: -len(STATEMENT_VALUES)])
                 stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
@@ -137,6 +137,7 @@ class _Analysis:
         self.stages: dict[Operator, list[StageLines]] = {}
         """Of the last run of each query in DuckDB."""
         self.counts: dict[Operator, Counts] | None = None
+        self.replanned: dict[Operator, Replanned] = {}
 
     async def plan_stages(self, execution: Execution) -> None:
         """Plan the stages of the queries that DuckDB would run without a trial, unless they depend on outer rows."""
@@ -154,7 +155,7 @@ class _Analysis:
         with spending(Purpose.PLANNING):
             produce, begun = self._compiler(self._tree.root), time.perf_counter()
         run = begin_run(execution)
-        run.shared[EXPLAINING] = self._run_stages
+        run.shared[EXPLAINING], run.shared[REPLANNED] = self._run_stages, self.replanned
         await produce(run, drop, ALL)
         return time.perf_counter() - begun
 

@@ -8,14 +8,16 @@ runs in DuckDB, between which the row executor tries with a growing part of the 
 
 DuckDB refuses some queries, has narrower numbers, and evaluates expressions for more rows.  So if it fails, the row executor decides.
 
+Before DuckDB runs a query, its early values are computed (`dsdb.sql.plan.tree.early_values`).  A plan for these then takes its place.
+
 Invariants:
 - The row executor gives no row before it has all, so DuckDB can always take over.
 - A statement does not begin to fail because its table grows and DuckDB takes it over.
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
-from functools import cached_property
+from functools import cached_property, partial
 
 import pyarrow as pa
 
@@ -24,15 +26,20 @@ from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, Ou
 from dsdb.sql.execute.operators.duckdb_runs import gathered, row_parts, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
-from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, DuckdbStep, KeySearch
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, DuckdbStep, EarlyValue, EarlyValues, KeySearch, LatePlan, Operator, Replanned
 from dsdb.sql.plan.tree.duckdb_parts import DUCKDB_COST, DUCKDB_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
 from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG, clear_frames
+from dsdb.sql.resources.planning_work import TABLE_TOKENS, plan_once
+from dsdb.sql.resources.worker_thread import BYTES_MAX, is_statement_heavy
 from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.builtin.numeric import InfiniteFieldError
+from dsdb.storage.datum import Datum
+from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.execute.duckdb_queries.select import batches_of
@@ -45,6 +52,12 @@ RECHECK_COST = 1_000_000
 """The work that the row executor spends on a query in which DuckDB has met a bad value.  Most such errors are right."""
 EXPLAINING = "explaining"
 """Under EXPLAIN ANALYZE, the key in `Run.shared` of a function that runs the stages of a query and notes what they did."""
+REPLANNED = "replanned"
+"""Under EXPLAIN ANALYZE, the key of a dict that gets a `Replanned` for each query with early values."""
+PARTS_MAX = 4
+"""Plans of one part of a query for different values.  The oldest one is evicted."""
+SKIPPED_RUNS = 16
+"""After an early value has had too many rows, so many runs leave its sub-query to DuckDB."""
 _VALUE_ERROR_CLASSES = ("21", "22", "23", "0A", "54001")
 """Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that DuckDB refuses or
 finds too deep."""
@@ -94,6 +107,8 @@ class Trials:
 
 async def duckdb_result(query: DuckdbQuery, run: Run, execution: Execution, compile_: Compiler) -> Result:
     """Run a query in DuckDB.  If that fails before its first row, the row executor decides."""
+    if query.early_values is not None and (found := await _with_early_values(query, query.early_values, run, compile_)) is not None:
+        return found
     keys = {each.input_name: own for each in query.searches if (own := await _keys(each, run, compile_)) is not None}
     try:
         stages, explain = await stages_of(query, execution, keys), run.shared.get(EXPLAINING)
@@ -133,10 +148,107 @@ async def _by_rows_instead(error: SqlError, query: DuckdbQuery, run: Run, compil
         found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful or is_long else RECHECK_COST), query.results)
     except (FeatureNotSupportedError, OutOfMemoryError, OverBudgetError):
         raise error from None
+    return _as_result(found, query.results)
+
+
+def _as_result(found: list[Row] | pa.Table, columns: tuple[ResultColumn, ...]) -> Result:
     if isinstance(found, list):
-        rows: list[Row] = found if query.results else [()] * len(found)
-        return Result(f"SELECT {len(rows)}", columns=query.results, rows=rows, row_count=len(rows))
-    return Result("SELECT", columns=query.results, batches=batches_of(found), row_count=found.num_rows)
+        rows: list[Row] = found if columns else [()] * len(found)
+        return Result(f"SELECT {len(rows)}", columns=columns, rows=rows, row_count=len(rows))
+    return Result("SELECT", columns=columns, batches=batches_of(found), row_count=found.num_rows)
+
+
+class _CompiledPart:
+    """The compiled plan of an early value, or of the rest of its query."""
+
+    def __init__(self, plan: LatePlan, compile_: Compiler) -> None:
+        root = self.root = plan.root
+        self._columns, self._assumptions, self._compile = plan.results, plan.assumptions, compile_
+        self._trials = Trials(root, compile_) if isinstance(root, Adaptive) else None
+        self._chosen = root.in_duckdb if isinstance(root, Adaptive) else root if isinstance(root, DuckdbQuery) else compile_(root)
+        self.skipped_runs = 0
+        """How many of the next runs do without this value, because it has had too many rows."""
+
+    def serves(self, run: Run, compile_: Compiler) -> bool:
+        return compile_ is self._compile and self._assumptions.hold_for(run.values)
+
+    async def result(self, run: Run) -> Result:
+        """Raises SqlErrors."""
+        if self._trials is not None and (rows := await self._trials.rows(run)) is not None:
+            return _as_result(rows, self._columns)
+        if isinstance(self._chosen, DuckdbQuery):
+            return await duckdb_result(self._chosen, run, run.execution.with_parameters(run.values), self._compile)
+        return _as_result(await gathered(self._chosen, run, self._columns), self._columns)
+
+
+async def _with_early_values(query: DuckdbQuery, early: EarlyValues, run: Run, compile_: Compiler) -> Result | None:
+    """Run some sub-queries of a query, and then a plan for their values.  Return None if the query must run as it is.
+
+    That is so after an error about a value, because the query may not need the sub-query or the row that has caused it.
+    """
+    known, plans = dict[EarlyValue, Datum](), list[Operator]()
+    replanned: dict[Operator, Replanned] = run.shared.get(REPLANNED, {})
+    try:
+        for value in early.values:
+            plan = await _part(early, value, partial(early.plan_value, value), run, compile_)
+            if _is_worth_running(plan, value):
+                plans.append(plan.root)
+                replanned[query] = Replanned(plans)
+                known |= await _early_value(plan, value, run)
+        if not known:
+            return None
+        run = run.with_arguments(tuple(known.values()), early.after)
+        rest = await _part(early, tuple(known), partial(early.plan_rest, tuple(known)), run, compile_)
+        result = await rest.result(run)
+    except SqlError as error:
+        if not error.sqlstate.startswith(_VALUE_ERROR_CLASSES):
+            raise
+        clear_frames(error)
+        return None
+    replanned[query] = Replanned(plans, rest.root, run.values)
+    return result
+
+
+async def _part(
+    early: EarlyValues, key: object, plan: Callable[[Sequence[Datum]], LatePlan], run: Run, compile_: Compiler
+) -> _CompiledPart:
+    """Return a part of a query, planned for this run or for one with similar values."""
+    parts: list[_CompiledPart] = early.compiled.setdefault(key, [])
+
+    def known() -> _CompiledPart | None:
+        return next((each for each in parts if each.serves(run, compile_)), None)
+
+    def keep(made: _CompiledPart) -> _CompiledPart:
+        parts[:] = [made, *parts][:PARTS_MAX]
+        return made
+
+    def make() -> _CompiledPart:
+        return _CompiledPart(plan(run.values), compile_)
+
+    with spending(Purpose.PLANNING):
+        return known() or await plan_once((early, key), known, make, keep, TABLE_TOKENS * early.table_count, is_long=is_statement_heavy())
+
+
+def _is_worth_running(plan: _CompiledPart, value: EarlyValue) -> bool:
+    if plan.skipped_runs:
+        plan.skipped_runs -= 1
+        return False
+    return not value.is_list or plan.root.estimate.rows < value.rows_max
+
+
+async def _early_value(plan: _CompiledPart, value: EarlyValue, run: Run) -> dict[EarlyValue, Datum]:
+    """Return a sub-query with its value; nothing if that is too large for a parameter.  Raises SqlErrors."""
+    result = await plan.result(run)
+    rows = (
+        result.rows or []
+        if result.batches is None
+        else [row async for each in result.batches for row in rows_of_batch(each, result.columns)]
+    )
+    items = tuple([row[0] for row in rows])
+    if len(items) > value.rows_max or sum([len(each) for each in items if isinstance(each, str | bytes)]) > BYTES_MAX:
+        plan.skipped_runs = SKIPPED_RUNS
+        return {}
+    return {value: items if value.is_list else items[0] if items else None}
 
 
 async def _keys(search: KeySearch, run: Run, compile_: Compiler) -> tuple[bytes, ...] | None:

@@ -40,7 +40,7 @@ from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
-from dsdb.sql.resources.planning_work import TOKEN_CHARS, plan_once
+from dsdb.sql.resources.planning_work import TABLE_TOKENS, TOKEN_CHARS, plan_once
 from dsdb.sql.resources.worker_thread import (
     SYNCHRONOUS_CHARS_MAX,
     are_short,
@@ -64,8 +64,6 @@ with deferrable_imports():
 
 LIMITED_ROWS_MAX = 2
 """A routine that wants at most this many rows of a query gets a plan with a LIMIT."""
-TABLE_TOKENS = 40
-"""Planning the tree takes as long for each table as binding so many tokens."""
 TREES_MAX = 12
 """Trees of a query for different values of its parameters.  The least recently used one is evicted."""
 

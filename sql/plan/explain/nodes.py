@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import dsdb.sql.plan.operators as ops
 from dsdb.sql.bind.queries.state import UserName
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.ir.scalars import Scalar, SortKey, routine_of
 from dsdb.sql.plan.access.constraints import ConstraintReader
@@ -48,6 +49,7 @@ class Facts(NamedTuple):
     values: Sequence[Datum] | None = None
     """The parameters of the run, with the statement values; for pruning."""
     statistics_of: StatisticsOf = nothing_known
+    replanned: Mapping[ops.Operator, ops.Replanned] = {}
 
 
 class Describer:
@@ -71,7 +73,12 @@ class Describer:
     def node(self, operator: ops.Operator, parameters: Parameters) -> Node:
         """Describe an operator and those below it."""
         node: Node = _DESCRIPTIONS.get(type(operator), Describer._other)(self, operator, parameters)
-        return node if isinstance(operator, ops.Adaptive | ops.NextValues) else self._measured(node, operator)
+        is_replaced = isinstance(operator, ops.Adaptive | ops.NextValues) or self._rest_of(operator) is not None
+        return node if is_replaced else self._measured(node, operator)
+
+    def _rest_of(self, query: ops.Operator) -> ops.Operator | None:
+        """Return the plan that has run in place of a query of DuckDB, with the values of its sub-queries."""
+        return self._facts.replanned[query].rest if query in self._facts.replanned else None
 
     def _measured(self, node: Node, operator: ops.Operator) -> Node:
         node.estimate, node.counts = operator.estimate, self._counts(operator)
@@ -198,6 +205,22 @@ class Describer:
         return node
 
     def _duckdb_query(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
+        values, rest, given = self._facts.replanned.get(query, ops.Replanned(()))
+        node = self._in_duckdb(query, parameters) if rest is None else self._with_values(rest, given)
+        for number, value in enumerate(values):
+            node.children.insert(number, self.node(value, parameters))
+            node.children[number].heading = f"Early Value {number + 1}"
+        if self._facts.counts is None and query.early_values is not None and (count := len(query.early_values.values)):
+            node.details["Early Values"] = f"{count}; a run plans the query again with them"
+        return node
+
+    def _with_values(self, plan: ops.Operator, values: Sequence[Datum]) -> Node:
+        """Describe a plan that has further parameters."""
+        facts, self._facts = self._facts, self._facts._replace(values=values)
+        node, self._facts = self.node(plan, values[: -len(STATEMENT_VALUES)]), facts
+        return node
+
+    def _in_duckdb(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
         node = Node(title="Custom Scan (Engine)", facts={"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"})
         node.stages = self._facts.stages.get(query, ())
         if not node.stages and (tables := [quoted_name(leaf.table_name) for leaf in query.stages().leaves]):
@@ -210,7 +233,10 @@ class Describer:
     def _adaptive(self, adaptive: ops.Adaptive, parameters: Parameters) -> Node:
         tried, in_duckdb = self._counts(adaptive.by_rows), self._counts(adaptive.in_duckdb)
         limit = f"beyond a cost of {adaptive.budget}" if self._has_costs else "if they are many"
-        if tried is None or in_duckdb is None or not (tried.loops or in_duckdb.loops):
+        is_replanned = self._rest_of(adaptive.in_duckdb) is not None
+        if is_replanned:
+            is_by_rows = False
+        elif tried is None or in_duckdb is None or not (tried.loops or in_duckdb.loops):
             is_by_rows = not adaptive.is_unlikely
         else:
             is_by_rows = not in_duckdb.loops
@@ -219,9 +245,12 @@ class Describer:
             node.details["Executor"] = f"rows on the gateway, or the engine {limit}"
             return node
         node = self.node(adaptive.in_duckdb, parameters)
-        node.details["Executor"] = "the engine at first; later runs also try rows"
-        if tried is not None and tried.loops:
-            node.details["Executor"] = "the engine, after the rows were given up"
+        is_given_up = tried is not None and tried.loops
+        if not is_replanned:
+            node.details["Executor"] = (
+                "the engine, after the rows were given up" if is_given_up else "the engine at first; later runs also try rows"
+            )
+        if is_given_up:
             node.children.append(self.node(adaptive.by_rows, parameters))
             node.children[-1].heading = "Given Up"
         return node

@@ -69,19 +69,23 @@ RULES_AFTERWARDS: Sequence[tuple[Rule, int]] = (
     # Conditions from several places meet at a table, and may contradict each other only there.
     (remove_empty_joins, _CONDITIONS | _DERIVED),
 )
+_MOVING_CONDITIONS = (fold_known_values, make_joins_inner, imply_equalities, push_filters, imply_not_null, order_conditions)
+RULES_AGAIN = [(rule, triggers) for rule, triggers in RULES if rule in _MOVING_CONDITIONS]
+"""Those that run once more, after parameters have replaced sub-queries.  They add no names."""
 
 
-def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) -> WholeQuery:
+def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool, is_again: bool = False) -> WholeQuery:
     """Return a statement's query in its normal form.  Unless that is the query itself, it has copies of the tables that it still reads."""
     own = {source.input_name: source for source in query.sources}
     if not query.effects.has_volatile and not any(_features(node, own) for node in relations_in(query.tree)):
         return query
     context = Context(query, assumptions, uses_indexes=uses_indexes)
+    before, afterwards = (RULES_AGAIN, ()) if is_again else (RULES, RULES_AFTERWARDS)
     done: dict[Relational, Relational] = {}
 
     def visit(node: Relational) -> Relational:
         if node not in done:
-            done[node] = _applied(RULES_AFTERWARDS, with_children(_applied(RULES, node, context), visit), context)
+            done[node] = _applied(afterwards, with_children(_applied(before, node, context), visit), context)
         return done[node]
 
     tree = visit(note_outer_rows(query.tree, context) if query.effects.has_volatile else query.tree)

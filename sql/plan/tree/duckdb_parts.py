@@ -6,6 +6,8 @@ DuckDB reads each table by the path that is cheapest for the table's own conditi
     few rows by another index                           the row executor finds their keys (`KeySearch`)
     many rows                                           it scans the table
 
+Sub-queries whose values can narrow these reads run first (`early_values`).
+
 Invariants:
 - The stages of a part are planned only when it runs or is explained, because most parts with an `Adaptive` never need them.
 """

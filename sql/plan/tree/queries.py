@@ -31,13 +31,14 @@ from dsdb.sql.ir.relational import (
     TableInput,
     ValuesList,
 )
-from dsdb.sql.ir.rewriting import find_relations, with_columns
+from dsdb.sql.ir.rewriting import find_relations, relations_in, with_columns
 from dsdb.sql.ir.scalars import Cast, CellValue, ColumnRef, Constant, Parameter, column_for, column_of, with_sorted_values
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import (
     CteScan,
     DuckdbQuery,
     Estimate,
+    LatePlan,
     Operator,
     ReadPresent,
     RecursiveUnion,
@@ -62,6 +63,7 @@ from dsdb.sql.statistics.table import TableStatistics
 
 with deferrable_imports():
     from dsdb.sql.duckdb.evaluation_order import has_guarded_query
+    from dsdb.sql.plan.tree.early_values import early_values_of
     from dsdb.sql.plan.tree.expansions import plan_expansion
     from dsdb.sql.plan.tree.partitions import plan_partitions
 
@@ -81,7 +83,7 @@ class Tree(NamedTuple):
 def plan_tree(query: WholeQuery, options: Options) -> Tree:
     """Rewrite and plan the query of a statement.  Raises FeatureNotSupportedError."""
     assumptions = Assumptions(options.values, is_heavy=options.is_heavy)
-    query = rewrite(query, assumptions, uses_indexes=options.uses_indexes)
+    query = rewrite(query, assumptions, uses_indexes=options.uses_indexes, is_again=options.is_rewritten)
     planning = Planning([query.tree], query.sources, options._replace(values=None), assumptions, plan_query)
     planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)
     root = plan_query(query.tree, planning.scope(), Request(), query.columns)
@@ -112,7 +114,9 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
         return as_in_duckdb(plan, node, query, scope)
 
     def in_duckdb(estimate: Estimate, by_rows: Callable[[], Operator]) -> DuckdbQuery:
-        return msgspec.structs.replace(duckdb_query(query, scope, estimate, columns), by_rows=by_rows, is_guarded=has_guarded_query(query))
+        made = duckdb_query(query, scope, estimate, columns)
+        early = early_values_of(made, query, scope, _plan_part) if _may_have_early_values(query, scope) else None
+        return msgspec.structs.replace(made, by_rows=by_rows, is_guarded=has_guarded_query(query), early_values=early)
 
     try:
         trial = _by_rows(node, msgspec.structs.replace(scope, is_trial=True), request)
@@ -122,6 +126,16 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
         return filtered(in_duckdb(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
     by_rows = trial if scope.planning.options.executor is Executor.ROWS else with_its_columns(trial)
     return filtered(adaptive(by_rows, partial(in_duckdb, trial.estimate, lambda: by_rows), scope), kept, scope)
+
+
+def _may_have_early_values(query: Query, scope: Scope) -> bool:
+    """A query that runs for each outer row has none, because they would run for each too."""
+    return scope.planning.options.has_early_values and not scope.outer and any(node.sub_queries for node in relations_in(query))
+
+
+def _plan_part(query: WholeQuery, options: Options) -> LatePlan:
+    tree = plan_tree(query, options)
+    return LatePlan(tree.root, query.columns, tree.assumptions)
 
 
 def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:

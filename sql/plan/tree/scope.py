@@ -80,6 +80,10 @@ class Options(NamedTuple):
     may_approximate: bool = True
     locks_on_demand: frozenset[RowWait] = frozenset()
     is_heavy: bool = False
+    is_rewritten: bool = False
+    """Whether the query is a part of a statement that has been rewritten and planned (`early_values`)."""
+    has_early_values: bool = True
+    """Whether sub-queries may run before DuckDB's parts."""
 
 
 class Request(NamedTuple):
@@ -274,7 +278,9 @@ class Planning:
 
     def new_column(self, type_: SqlType, like: Scalar | None = None) -> ColumnRef:
         """Make the node for a column that the plan adds.  like: the scalar whose values it has."""
-        name = f"v{next(self._numbers)}"
+        # A query that is planned again has columns that its first plan has added.
+        while (name := f"v{next(self._numbers)}") in self.types:
+            pass
         if isinstance(like, ColumnRef):
             self._origins[name] = like.name
         self.types[name] = type_
