@@ -109,6 +109,6 @@ class Reference(ExitStack):
         times = []
         for _ in range(TIMED_RUNS):
             begun = time.process_time()
-            self._connection.execute(query).to_arrow_table()
+            self._connection.execute(query).fetchall()
             times.append(time.process_time() - begun)
         return pa.concat_tables(orders).replace_schema_metadata({"cpu_s": str(min(times))})

@@ -53,8 +53,7 @@ def queries(directory: Path) -> dict[str, str]:
     file = directory / "tpc-ds.sql"
     if not file.exists():
         file.write_bytes(_download_fixture())
-    # Query 30 has a column's name from an earlier edition of the standard.
-    return parse_fixture(re.sub(r"\bc_last_review_date\b", "c_last_review_date_sk", file.read_text()))
+    return {number: corrected(query) for number, query in parse_fixture(file.read_text()).items()}
 
 
 def _download_fixture() -> bytes:
@@ -73,6 +72,15 @@ def parse_fixture(text: str) -> dict[str, str]:
     _, *parts = re.split(r"^-- TPC-DS (\d+)\s*$", text, flags=re.MULTILINE)
     bodies = (re.sub(r"^(--|#).*$", "", body, flags=re.MULTILINE) for body in parts[1::2])
     return {number: body.partition(";")[0].strip() for number, body in zip(parts[::2], bodies)}
+
+
+def corrected(query: str) -> str:
+    """Return a query that PostgreSQL would accept."""
+    # Queries 36, 70 and 86 use the name of an output within a sort key.
+    if level := re.search(r"(grouping\(\w+\) \+ grouping\(\w+\))\s+AS\s+lochierarchy", query, re.IGNORECASE):
+        query = query.replace("WHEN lochierarchy", f"WHEN {level[1]}")
+    # Query 30 has a column's name from an earlier edition of the standard.
+    return re.sub(r"\bc_last_review_date\b", "c_last_review_date_sk", query)
 
 
 TPCDS = Suite("TPC-DS", KEYS, generate, queries)
