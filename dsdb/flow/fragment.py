@@ -13,12 +13,11 @@ Invariants:
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 import pyarrow as pa
 
-from dsdb.flow.exchange import Cut, ExchangeBuffers
 from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.flow.scanning import Piece, Scanner, ScanSource, input_table
 from dsdb.kv.ids import AttemptId, RangeId
@@ -57,8 +56,8 @@ class FragmentRequest(msgspec.Struct, frozen=True, array_like=True):
     """The transaction attempt that reads; None for reads of the past."""
     overlay: Overlay = Overlay()
     """The transaction's buffered writes in the pieces."""
-    cut: Cut | None = None
-    """Partition the rows and buffer them on the node, for an exchange."""
+    cut: Any = None
+    """Set by a gateway of 0.6 that wants the rows kept for its repartition.  If it gets rows instead, it gathers its leaves."""
 
 
 class FragmentHeader(msgspec.Struct, frozen=True, array_like=True):
@@ -111,11 +110,9 @@ class Meter:
 class FragmentRunner:
     """Runs fragments on this node, for the own gateway and for others."""
 
-    def __init__(self, source: ScanSource, duckdb: DuckdbRunner, kept: ExchangeBuffers | None = None) -> None:
-        """kept: buffers for exchanges; None if no request has a `Cut`."""
+    def __init__(self, source: ScanSource, duckdb: DuckdbRunner) -> None:
         self.source = source
         self._duckdb = duckdb
-        self._kept = kept
 
     def reads_past(self, range_id: RangeId, ts: Timestamp) -> bool:
         """Say whether this node's replica can serve reads of a range at a past timestamp."""
@@ -124,35 +121,13 @@ class FragmentRunner:
     async def run(self, request: FragmentRequest, scanner: Scanner | None = None) -> AsyncGenerator[FragmentOutput, None]:
         """Return the fragment's steps, the last one with its counts.  Raises KvError, SqlError.
 
-        With a `Cut` the steps have no rows, and come when all rows are buffered.  scanner: reads the rows, if not this node's store.
+        scanner: reads the rows, if not this node's store.
         """
-        steps = self._run(request, scanner)
         if request.cut is not None:
-            steps = self._run_into_buffers(request, request.cut, steps)
-        async with aclosing(steps):
-            async for output in steps:
-                yield output
-
-    async def _run_into_buffers(
-        self, request: FragmentRequest, cut: Cut, steps: AsyncGenerator[FragmentOutput, None]
-    ) -> AsyncGenerator[FragmentOutput, None]:
-        assert self._kept is not None, "a runner without buffers got a request with a Cut"
-        counts: FragmentCounts | None = None
-
-        async def rows() -> AsyncGenerator[pa.RecordBatch, None]:
-            nonlocal counts
-            async for output in steps:
-                counts = output.counts or counts
-                if output.batch is not None:
-                    yield output.batch
-
-        async with aclosing(steps), aclosing(rows()) as batches:
-            await self._kept.keep(cut, batches)
-        for number in range(len(request.pieces)):
-            yield FragmentOutput(None, number, None)
-        yield FragmentOutput(None, len(request.pieces) - 1, None, counts)
-
-    async def _run(self, request: FragmentRequest, scanner: Scanner | None) -> AsyncGenerator[FragmentOutput, None]:
+            yield FragmentOutput(pa.RecordBatch.from_pylist([]), 0, None)
+            for number in range(len(request.pieces)):
+                yield FragmentOutput(None, number, None)
+            return
         sql = request.stage.sql
         if scanner is None:
             scanner = Scanner(self.source, request.stage.scan, request.ts, request.attempt, request.overlay, for_duckdb=sql is not None)

@@ -12,22 +12,20 @@ Invariants:
 - Closing the stream ends every fragment.
 """
 
-import itertools
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
-from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
 import trio
 
 from dsdb.env import Clock
-from dsdb.flow.exchange import JOIN_PARTS, Cut, JoinedHeader, JoinInput, PartJoiner, PartJoinRequest
 from dsdb.flow.fragment import FRAGMENT, FragmentOutput, FragmentRequest, FragmentRunner, decode_chunk
+from dsdb.flow.graph import GraphRunner, NodeFacts
 from dsdb.flow.leaders import ANSWER_S, LeaderLookup
-from dsdb.flow.local_scan import LocalReader
+from dsdb.flow.local_scan import LocalReader, correct_cache
 from dsdb.flow.scanning import Chunk, Piece, Scanner, ScanSource
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
@@ -35,11 +33,11 @@ from dsdb.kv.ids import NodeId, StoreId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.large_imports import deferrable_imports
 from dsdb.ranges import CachedRange, Router
-from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
+from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost
 from dsdb.sql.errors import InternalError
-from dsdb.sql.ports.stages import NO_REPORTS, ExchangeStage, FragmentCounts, LeafStage, PartitionedLeaf, StageReport, TableScan
-from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableError, Transaction
-from dsdb.sql.python.vector_functions import functions_in
+from dsdb.sql.ports.stage_graph import StageGraph, Workers
+from dsdb.sql.ports.stages import LeafStage, StageReport, TableScan
+from dsdb.sql.ports.transactions import RangeUnavailableError, Transaction
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.timeline import Purpose, spending
@@ -62,29 +60,7 @@ PAUSE_S = 0.02
 EXPLAINED_SPANS_MAX = 16
 """Spans that broke off whose ranges are checked for a quorum.  Usually all have the same reason."""
 
-_DECODE_JOINED = msgspec.msgpack.Decoder(JoinedHeader).decode
 _ADDRESSING = (NotLeaseholder, RangeNotFound, RangeKeyMismatch, Unavailable, InvalidRequest)
-
-
-class LeafExchange(NamedTuple):
-    """A leaf of an exchange: its rows are partitioned and buffered on the nodes that read them."""
-
-    name: str
-    """Name of the exchange and the leaf."""
-    leaf: PartitionedLeaf
-    parts: int
-    kept: list[tuple[NodeId, str]]
-    """Filled with the nodes that have rows, and the names of their buffers."""
-
-    def cut(self) -> Cut:
-        """Return the `Cut` for one fragment.  Each has a new name, so that rows of a fragment that broke off are never fetched."""
-        number = next(_fragment_numbers)
-        leaf = self.leaf
-        schema = leaf.schema.serialize().to_pybytes()
-        return Cut(f"{self.name}.{number}", leaf.column, self.parts, schema, leaf.keeps_null, leaf.order)
-
-
-_fragment_numbers = itertools.count(1)
 
 
 class Gatherer:
@@ -99,16 +75,14 @@ class Gatherer:
         clock: Clock,
         leaders: LeaderLookup,
         local_reader: LocalReader,
-        joiner: PartJoiner,
-        machines: Callable[[], int],
-        is_outdated: Callable[[NodeId], bool],
+        graphs: GraphRunner,
+        nodes: NodeFacts,
     ) -> None:
-        """machines: returns the number of machines that the cluster's nodes run on; is_outdated: whether a node runs an older version."""
-        self._is_outdated = is_outdated
-        self._joiner = joiner
+        self._is_outdated = nodes.is_outdated
+        self._graphs = graphs
         self._leaders = leaders
         self._local_reader = local_reader
-        self.machines = machines
+        self.machines = nodes.machines
         self._router = router
         self._peers = peers
         self._runner = runner
@@ -162,76 +136,20 @@ class Gatherer:
         """The id of this node."""
         return self._router.node_id
 
-    async def exchange(
-        self,
-        stage: ExchangeStage,
-        txn: Transaction,
-        give: Callable[[pa.RecordBatch], Awaitable[None]],
-        reports: Mapping[str, StageReport] = NO_REPORTS,
-    ) -> None:
-        """Run an exchange; see `dsdb.sql.ports.transactions.StageRunner.exchange`."""
-        assert isinstance(txn, StageTransaction)
-        leading = {NodeId(node) for leaf in stage.leaves for node, _ in await self.placement(leaf.stage.scan.spans)}
-        nodes = sorted({self.duckdb_node(node, stage.sql) for node in leading})
-        # The time makes the name unique across restarts of this node.
-        name = f"{self._router.node_id}.{self._clock.now():.6f}"
-        keepings = [LeafExchange(f"{name}.{leaf.name}", leaf, len(nodes), []) for leaf in stage.leaves]
-        await _run_all([partial(self._keep, keeping, txn, reports.get(keeping.leaf.name)) for keeping in keepings])
-        inputs = tuple(JoinInput(each.leaf.name, each.leaf.schema.serialize().to_pybytes(), tuple(each.kept)) for each in keepings)
-        asked = [PartJoinRequest(stage.sql, inputs, part, stage.beside, functions_in(stage.sql)) for part in range(len(nodes))]
-        done = [trio.Event() for _ in nodes]
-
-        async def join(part: int) -> None:
-            async def wait() -> None:
-                if part and any(leaf.order is not None for leaf in stage.leaves):
-                    await done[part - 1].wait()
-
-            async def give_in_turn(batch: pa.RecordBatch) -> None:
-                await wait()
-                await give(batch)
-
-            await self._join(nodes[part], asked[part], give_in_turn, reports.get(stage.leaves[0].name))
-            await wait()
-            done[part].set()
-
+    async def workers(self, scans: Mapping[str, TableScan]) -> Workers | None:
+        """Return the nodes for a graph of stages; see `dsdb.sql.ports.transactions.StageRunner.workers`."""
         try:
-            await _run_all([partial(join, part) for part in range(len(nodes))])
-        except (KvError, RpcError) as error:
-            raise ExchangeBrokenError(str(error)) from error
+            await self._leaders.find([entry for scan in scans.values() for entry, _ in await self._router.split_spans(scan.spans)])
+            return await self._graphs.workers(scans)
+        except KvError:
+            return None  # the leaves wait for their ranges, and tell why these do not answer
 
-    async def _keep(self, keeping: LeafExchange, txn: StageTransaction, report: StageReport | None) -> None:
-        """Buffer the rows of a leaf on the nodes that read them.  Raises PortError, SqlError."""
-        stage = keeping.leaf.stage
-        ts = await txn.begin_read(stage.scan.spans)
-        for span in stage.scan.spans:
-            txn.note_read(span)
-        send, receive = trio.open_memory_channel[pa.RecordBatch](0)
-        with receive:
-            stage_run = _StageRun(self, stage, ts, txn, txn.overlay(stage.scan.spans), send, report or StageReport(), keeping)
-            await stage_run.run()
-        await txn.confirm_intents()
-        if stage_run.error is not None:
-            raise stage_run.error
-
-    async def _join(
-        self, node: NodeId, request: PartJoinRequest, give: Callable[[pa.RecordBatch], Awaitable[None]], report: StageReport | None
-    ) -> None:
-        """Let a node join the parts with one number.  Raises KvError, RpcError, SqlError."""
-        if node == self._router.node_id:
-            table, counts = await self._joiner.run(request)
-            for batch in table.to_batches():
-                await give(batch)
-        else:
-            counts, schema = FragmentCounts(), None
-            async with aclosing(self._peers.download(node, JOIN_PARTS, request)) as chunks:
-                async for chunk in chunks:
-                    if schema is None:
-                        header = _DECODE_JOINED(chunk)
-                        counts, schema = header.counts, pa.ipc.read_schema(pa.py_buffer(header.schema))
-                    else:
-                        await give(pa.ipc.read_record_batch(pa.py_buffer(chunk), schema))
-        if report is not None:
-            report.add_more(node, counts)
+    async def run_graph(
+        self, graph: StageGraph, workers: Workers, given: Mapping[str, pa.Table], txn: Transaction, reports: Callable[[str], StageReport]
+    ) -> dict[str, pa.Table]:
+        """Run a graph of stages; see `dsdb.sql.ports.transactions.StageRunner.run_graph`."""
+        assert isinstance(txn, StageTransaction)
+        return await self._graphs.run(graph, workers, given, txn, reports)
 
     async def has_local_replicas(self, scans: Sequence[TableScan]) -> bool:
         """Say whether `read_local` will probably succeed."""
@@ -334,19 +252,7 @@ class Gatherer:
 
     def correct_cache(self, piece: Piece, error: Exception) -> None:
         """Correct the cache after a failed read: of the range that the error names, else of the piece's range."""
-        detail = error.detail if isinstance(error, KvError) else None
-        entry = self._router.cache.by_id(detail.range_id if isinstance(detail, NotLeaseholder | RangeNotFound) else piece.range_id)
-        if entry is None:
-            return
-        entry.leaseholder = None
-        if isinstance(detail, NotLeaseholder):
-            if detail.descriptor is not None:
-                entry = self._router.cache.update(detail.descriptor)
-            entry.leaseholder = detail.leaseholder
-        elif isinstance(detail, RangeKeyMismatch):
-            self._router.cache.evict(entry)
-            for desc in detail.descriptors:
-                self._router.cache.update(desc)
+        correct_cache(self._router, piece, error)
 
     def lost_quorum(self, spans: Sequence[Span]) -> str | None:
         """Name the missing nodes if a range at the start of one of the first spans has no quorum.  Call it after each failed try."""
@@ -370,9 +276,7 @@ class _StageRun:
         overlay: Overlay,
         send: trio.MemorySendChannel[pa.RecordBatch],
         report: StageReport,
-        keeping: LeafExchange | None = None,
     ) -> None:
-        """keeping: buffer the rows for an exchange instead of returning them."""
         self._gatherer = gatherer
         self._stage = stage
         self._ts = ts
@@ -380,8 +284,7 @@ class _StageRun:
         self._overlay = overlay
         self._send = send
         self._report = report
-        self._keeping = keeping
-        self._is_all_or_nothing = keeping is not None or (not stage.is_rowwise and stage.sql is not None)
+        self._is_all_or_nothing = not stage.is_rowwise and stage.sql is not None
         """A fragment that breaks off must start again, because nothing of it was used."""
         self._unfinished: list[Span] = []  # spans to read again, because their fragment broke off
         self._progress_at = gatherer.now()
@@ -450,8 +353,7 @@ class _StageRun:
     async def _run_fragment(self, node: NodeId, pieces: tuple[Piece, ...]) -> None:
         """Run one fragment.  Add the spans that it did not finish, because ranges have moved, to `_unfinished`."""
         overlay = self._overlay.clipped(sorted(piece.span for piece in pieces))
-        cut = None if self._keeping is None else self._keeping.cut()
-        request = FragmentRequest(self._stage, pieces, self._ts, self._txn.owner, overlay, cut)
+        request = FragmentRequest(self._stage, pieces, self._ts, self._txn.owner, overlay)
         rest = {number: piece.span for number, piece in enumerate(pieces)}
         held: list[pa.RecordBatch] = []  # batches of the fragment for which no resume key has come yet
         current = flushed = 0
@@ -481,12 +383,7 @@ class _StageRun:
                     else:
                         rest[number] = Span(resume, pieces[number].span.end)
                 if not rest or self._stage.scan.limit is not None:
-                    if self._keeping is None or cut is None:
-                        await self._flush(held)
-                    elif held:
-                        raise ExchangeBrokenError(f"node {node} returned rows instead of buffering them: it runs an older version")
-                    else:
-                        self._keeping.kept.append((self._gatherer.duckdb_node(node, self._stage.sql), cut.name))
+                    await self._flush(held)
                     return
                 raise InternalError("a fragment ended before its last piece")
             finally:
@@ -514,24 +411,6 @@ class _StageRun:
         held.clear()
 
 
-async def _run_all(tasks: Sequence[Callable[[], Awaitable[None]]]) -> None:
-    """Run tasks in parallel.  The first error cancels the others, and is raised without a group."""
-    failures: list[Exception] = []
-
-    async def run(task: Callable[[], Awaitable[None]]) -> None:
-        try:
-            await task()
-        except Exception as error:  # the root of a task: raised below, once its siblings have ended
-            failures.append(error)
-            nursery.cancel_scope.cancel()
-
-    async with trio.open_nursery() as nursery:
-        for task in tasks:
-            nursery.start_soon(run, task)
-    if failures:
-        raise failures[0]
-
-
 async def _close(steps: AsyncIterator[FragmentOutput]) -> None:
     with trio.CancelScope(shield=True):
         await steps.aclose()  # type: ignore[attr-defined]  # an async generator, always
@@ -551,7 +430,7 @@ class RemoteScanner(Scanner):
         """download: runs a fragment on the other node."""
         super().__init__(source, request.stage.scan, request.ts, request.attempt, request.overlay)
         stage = msgspec.structs.replace(request.stage, scan=msgspec.structs.replace(request.stage.scan, limit=None), sql=None, beside=())
-        self._request = msgspec.structs.replace(request, stage=stage, cut=None)
+        self._request = msgspec.structs.replace(request, stage=stage)
         self._download = download
 
     async def read(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[int, Chunk], None]:

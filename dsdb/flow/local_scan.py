@@ -1,18 +1,18 @@
-"""Reads whole scans at the gateway from its own replicas, including those of ranges that other nodes lead.
+"""Reads scans from this node's replicas, including those of ranges that other nodes lead.
 
     spans ─ split by range ─▶ led here: take an engine snapshot ─────────────────────────────────────────────┐
                            └▶ led elsewhere: the leaseholder gives a read index (rule 34), take a snapshot of the replica ─┴▶ Arrow
 
 Invariants:
-- A read returns all rows of the spans at one timestamp, with the transaction's buffered writes, or nothing.  In that case the caller runs
+- `read` returns all rows of the spans at one timestamp, with the transaction's buffered writes, or nothing.  In that case the caller runs
   the stage where the ranges are led (`gather`).
 - A read index comes from the range of the replica that is read, because log indexes of different ranges cannot be compared.
-- The rows stay in memory until the query ends, so their size is limited.
+- Its rows stay in memory until the query ends, so their size is limited.  `stream` has no limit, and goes on after splits.
 """
 
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import AbstractContextManager, aclosing
 from functools import partial
 from itertools import islice
@@ -21,7 +21,7 @@ from typing import Protocol
 import pyarrow as pa
 import trio
 
-from dsdb.flow.scanning import Piece, PieceSnapshot, Scanner, ScanSource, input_table
+from dsdb.flow.scanning import Chunk, Piece, PieceSnapshot, Scanner, ScanSource, input_table
 from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.requests import Reply, VouchReply, VouchRequest
@@ -33,7 +33,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp
 from dsdb.timeline import Purpose, spending
-from dsdb.txn import StageTransaction
+from dsdb.txn import Overlay, StageTransaction
 from dsdb.txn.sender import run_all
 
 log = logging.getLogger("dsdb.flow")
@@ -134,7 +134,7 @@ class LocalReader:
 
     async def has(self, scans: Sequence[TableScan]) -> bool:
         """Say whether this node has replicas of all ranges of the scans, unless they were too large before.  Raises KvError."""
-        if _name(scans) in self._too_large:
+        if _name(scans) in self._too_large or any(_name([scan]) in self._too_large for scan in scans):
             return False
         for scan in scans:
             if not all(self._is_here(entry) for entry, _ in await self._router.split_spans(scan.spans)):
@@ -210,8 +210,60 @@ class LocalReader:
             report.add(self._router.node_id, FragmentCounts(rows, rows, tally.read, tally.pruned, time.perf_counter() - begun))
         return input_table(batches, scan)
 
+    async def stream(
+        self, scan: TableScan, ts: Timestamp, attempt: AttemptId | None, overlay: Overlay, count: Callable[[FragmentCounts], None]
+    ) -> AsyncGenerator[Chunk, None]:
+        """Return the rows of a scan in any order, in chunks as for `read`.  count: is told what was read.
+
+        Raises KvError, also if this node has no replica of some of them.
+        """
+        spans, pauses_s = list(scan.spans), iter(MOVED_PAUSES_S)
+        while spans:
+            pieces = [Piece(entry.desc.range_id, span) for entry, span in await self._router.split_spans(spans)]
+            source = ReadIndexSource(self._store, self._router, self._store_id, pieces)
+            scanner, begun = Scanner(source, scan, ts, attempt, overlay, for_duckdb=True, in_order=False), time.perf_counter()
+            number, end = 0, pieces[0].span.start
+            try:
+                async with aclosing(scanner.read(pieces)) as chunks:
+                    async for at, chunk in chunks:
+                        number, end = at, chunk.end
+                        yield chunk
+                return
+            except KvError as error:
+                if not isinstance(error.detail, _MOVED) or (pause_s := next(pauses_s, None)) is None:
+                    raise
+                spans = [
+                    span
+                    for span in (Span(end, pieces[number].span.end), *[each.span for each in pieces[number + 1 :]])
+                    if not span.is_empty
+                ]
+                if spans:
+                    correct_cache(self._router, next(each for each in pieces if each.span.end == spans[0].end), error)
+            finally:
+                rows, tally = scanner.rows_read, scanner.tally
+                count(FragmentCounts(rows, rows, tally.read, tally.pruned, time.perf_counter() - begun))
+            with spending(Purpose.REMOTE):
+                await trio.sleep(pause_s)
+
     def _is_here(self, entry: CachedRange) -> bool:
         return any(replica.store_id == self._store_id for replica in entry.desc.voters)
+
+
+def correct_cache(router: Router, piece: Piece, error: Exception) -> None:
+    """Correct the cache of ranges after a failed read: of the range that the error names, else of the piece's range."""
+    detail = error.detail if isinstance(error, KvError) else None
+    entry = router.cache.by_id(detail.range_id if isinstance(detail, NotLeaseholder | RangeNotFound) else piece.range_id)
+    if entry is None:
+        return
+    entry.leaseholder = None
+    if isinstance(detail, NotLeaseholder):
+        if detail.descriptor is not None:
+            entry = router.cache.update(detail.descriptor)
+        entry.leaseholder = detail.leaseholder
+    elif isinstance(detail, RangeKeyMismatch):
+        router.cache.evict(entry)
+        for desc in detail.descriptors:
+            router.cache.update(desc)
 
 
 class _MemoryBudget:

@@ -324,7 +324,7 @@ def _few_rows(snapshot: PieceSnapshot) -> tuple[list[bytes], list[bytes]] | None
 
 def _stored_bounds(bound: ColumnBound) -> Bounds:
     low, high = ((Decimal(side) if bound.is_decimal and side is not None else side) for side in (bound.low, bound.high))
-    return Bounds(column_id=bound.column_id, low=low, high=high)
+    return Bounds(column_id=bound.column_id, low=low, high=high, values=bound.values)
 
 
 def layouts_of(scan: TableScan) -> dict[int, RowLayout]:

@@ -25,7 +25,19 @@ from dsdb.coordinator.view import NodeState
 from dsdb.env import Address, Clock, Network, Offload
 from dsdb.env.processor import Processor, used_time_of
 from dsdb.env.tasks import BackgroundTasks, Work
-from dsdb.flow import LEADERS, PART, ExchangeBuffers, FragmentRunner, Gatherer, LeaderLookup, LocalReader, PartJoiner
+from dsdb.flow import (
+    FETCH,
+    LEADERS,
+    RUNNING_QUERIES,
+    FragmentRunner,
+    Gatherer,
+    GraphRunner,
+    KeptRows,
+    LeaderLookup,
+    LocalReader,
+    TaskRunner,
+)
+from dsdb.flow.exchange import Queries
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
 from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs, SchemaChanges, VersionCollector, VersionHolds
 from dsdb.jobs.cron_jobs import CronJobs
@@ -311,11 +323,24 @@ class NodeParts:
         limits = DuckdbLimits.for_node(self._config.cores, self._config.query_bytes)
         python = WorkerPool(python_workers(self._config.python, trusted_code(self._config)), self.identity.node_id)
         self.duckdb = DuckdbRunner(limits, spill_directory=new_spill_directory(self._config.store), python=python)
-        self.exchange_buffers = ExchangeBuffers(self.duckdb, self._clock)
-        self.joiner = PartJoiner(
-            self.identity.node_id, self.exchange_buffers, self.duckdb, lambda node_id, request: self.peers.download(node_id, PART, request)
+        self.kept_rows = KeptRows(self.duckdb)
+        local_reader = LocalReader(self.store, self.router, self.identity.store_id)
+        self.stage_tasks = TaskRunner(
+            self.identity.node_id,
+            local_reader,
+            self.duckdb,
+            self.kept_rows,
+            lambda node_id, request: self.peers.download(node_id, FETCH, request),
         )
-        self.fragments = FragmentRunner(self.store, self.duckdb, self.exchange_buffers)
+        self.graphs = GraphRunner(
+            router=self.router,
+            peers=self.peers,
+            tasks=self.stage_tasks,
+            clock=self._clock,
+            nodes=self.directory,
+            busy_nodes=lambda: self.tasks.traffic.lags(),
+        )
+        self.fragments = FragmentRunner(self.store, self.duckdb)
         self.leaders = LeaderLookup(
             node_id=self.identity.node_id,
             store=self.store,
@@ -329,10 +354,9 @@ class NodeParts:
             runner=self.fragments,
             clock=self._clock,
             leaders=self.leaders,
-            local_reader=LocalReader(self.store, self.router, self.identity.store_id),
-            joiner=self.joiner,
-            machines=self.directory.machines,
-            is_outdated=self.directory.is_outdated,
+            local_reader=local_reader,
+            graphs=self.graphs,
+            nodes=self.directory,
         )
         self.leases = self.cleanup.catalogs = CatalogLeases(
             node_id=self.identity.node_id,
@@ -555,7 +579,7 @@ class NodeParts:
         self.tasks.start_soon(nursery, "holders of locks", partial(name_blockers, self.store.waits, self.activity.sessions_of))
         self.tasks.start_soon(nursery, "unreachable leaseholders", self.cut_off.run)
         self.tasks.start_soon(nursery, "history of the load", self.history.run)
-        self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)
+        self.tasks.start_soon(nursery, "rows of stages", partial(self.kept_rows.drop_orphans, self._running_queries))
         self.tasks.start_soon(nursery, "catalogue lease", partial(keep_catalog_lease, self.leases, self.found, self.membership))
         self.tasks.start_soon(nursery, "keys of older versions", self.released_keys.run)
         if self._config.http is not None or self._config.processes > 1:
@@ -582,6 +606,9 @@ class NodeParts:
     async def found(self) -> None:
         """Write the first catalogue if there is none.  Any node does so, because the founder may have died before it could."""
         await self.leases.found()
+
+    async def _running_queries(self, gateway: NodeId, asked: Queries) -> Queries:
+        return await (self.graphs.running(asked) if gateway == self.identity.node_id else self.peers.call(gateway, RUNNING_QUERIES, asked))
 
     def members(self) -> list[Member]:
         """Return all stores in the directory."""

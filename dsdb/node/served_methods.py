@@ -4,7 +4,7 @@ from functools import partial
 from typing import Any
 
 from dsdb.coordinator.store_reports import REPORT
-from dsdb.flow import FRAGMENT, JOIN_PARTS, LEADERS, PART, SURVEY
+from dsdb.flow import FETCH, FRAGMENT, LEADERS, RELEASE, RUN_TASK, RUNNING_QUERIES, SURVEY
 from dsdb.jobs.table_growth import TABLE_LOADED
 from dsdb.kv.ids import NodeId
 from dsdb.node.activity import ACTIVITY, CANCEL
@@ -51,8 +51,10 @@ def serve_methods(parts: NodeParts) -> None:
     serve_timestamps(registry, parts.issuer)
     registry.serve_calls(SEQUENCE, parts.sequences.serve, parts.sequences.serve_nowait)
     registry.serve_downloads(FRAGMENT, parts.fragments.serve)
-    registry.serve_downloads(PART, parts.exchange_buffers.serve)
-    registry.serve_downloads(JOIN_PARTS, parts.joiner.serve)
+    registry.serve_downloads(RUN_TASK, parts.stage_tasks.serve)
+    registry.serve_downloads(FETCH, parts.kept_rows.serve)
+    registry.serve_oneway(RELEASE, lambda _, request: parts.kept_rows.release(request))
+    registry.serve_calls(RUNNING_QUERIES, parts.graphs.running)
     registry.serve_downloads(SURVEY, parts.statistics.surveys.serve)
     registry.serve_oneway(TABLE_LOADED, lambda _, size: parts.statistics.growth.hear(size))
     registry.serve_calls(LEADERS, parts.leaders.serve)

@@ -1,18 +1,20 @@
 """The stages of a query that run on other nodes: their scans, their SQL, and their measurements for EXPLAIN ANALYZE.
 
-Not here: the Protocol that runs them (`ports.transactions.StageRunner`).
+Not here: the stages of a large query that read each other's rows (`stage_graph`); the Protocol that runs them
+(`ports.transactions.StageRunner`).
 """
 
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
-import pyarrow as pa
 
 from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.storage.columnar.nearest.request import Nearest
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 from dsdb.storage.keys import Span
+
+WIDE_BYTES = 1 << 10
+"""Values of this size stay out of DuckDB where possible (`passed_columns`).  Only the gateway does that, so they are not repartitioned."""
 
 
 class ColumnBound(msgspec.Struct, frozen=True, array_like=True):
@@ -25,6 +27,20 @@ class ColumnBound(msgspec.Struct, frozen=True, array_like=True):
     low: int | str | None
     high: int | str | None
     is_decimal: bool = False
+    values: tuple[int, ...] | None = None
+    """Of integers or dates, ascending: only rows with one of these are needed."""
+
+
+class KeyEdge(msgspec.Struct, frozen=True, kw_only=True):
+    """The query needs only rows of the target whose column has a value of the source's column.
+
+    Tables are given by input name, columns by DuckDB name.
+    """
+
+    source: str
+    source_column: str
+    target: str
+    target_column: str
 
 
 class TableScan(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,7 +81,7 @@ class ColumnCall(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SideTable(msgspec.Struct, frozen=True, array_like=True):
-    """A small table that is sent along with a stage: keys for a semi-join, or rows for a broadcast join.  data: an Arrow stream."""
+    """A small table that is sent along with a stage: keys for a semi-join, or a large value.  data: an Arrow stream."""
 
     name: str
     data: bytes
@@ -88,42 +104,6 @@ class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
     functions: tuple[VectorFunction, ...] = ()
     """The functions of plpyarrow that it calls."""
     calls: tuple[ColumnCall, ...] = ()
-
-
-class PartitionOrder(msgspec.Struct, frozen=True, array_like=True):
-    """Partitions rows by ranges of a column's values, so that the partitions are in order.
-
-    values: a sample of the column, ascending, as an Arrow stream; the bounds of the partitions are taken from it at equal distances.
-    """
-
-    values: bytes
-    descending: bool
-    nulls_first: bool
-
-
-class PartitionedLeaf(NamedTuple):
-    """A leaf stage whose rows are partitioned by a column.  name: of the leaf in the query over the partitions; schema: of its rows."""
-
-    name: str
-    stage: LeafStage
-    column: str
-    schema: pa.Schema
-    keeps_null: bool = False
-    """Whether rows are kept whose column is NULL.  An inner join needs none of them."""
-    order: PartitionOrder | None = None
-    """Partition in order, as this says; None: partition by hash."""
-
-
-class ExchangeStage(NamedTuple):
-    """Leaf stages that are repartitioned alike, and one query in DuckDB's dialect that runs on each partition of them.
-
-    beside: small tables that the query reads in full for each partition.  If the leaves are partitioned in order, the results come in it
-    too.
-    """
-
-    leaves: tuple[PartitionedLeaf, ...]
-    sql: str
-    beside: tuple[SideTable, ...] = ()
 
 
 class FragmentCounts(msgspec.Struct, frozen=True, array_like=True):
@@ -153,6 +133,10 @@ class StageReport:
         """Counts by node id."""
         self.fragments = 0
         """Fragments that ran.  They are more than the nodes if some were repeated, or if the stage ran in two steps."""
+        self.tasks = 0
+        """Tasks that a stage of a graph has started."""
+        self.gathered_bytes = 0
+        """Bytes of its rows that the gateway has got from other nodes."""
         self.is_late_materialised = False
         """Whether the stage first found the keys of its rows, and then read the rows."""
 
@@ -169,6 +153,3 @@ class StageReport:
     def add_more(self, node_id: int, counts: FragmentCounts) -> None:
         """Add counts of work besides the fragments."""
         self.nodes[node_id] = self.nodes.get(node_id, FragmentCounts()).plus(counts)
-
-
-NO_REPORTS: Mapping[str, StageReport] = {}

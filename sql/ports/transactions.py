@@ -24,7 +24,8 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
-from dsdb.sql.ports.stages import NO_REPORTS, ExchangeStage, LeafStage, StageReport, TableScan
+from dsdb.sql.ports.stage_graph import StageGraph, Workers
+from dsdb.sql.ports.stages import LeafStage, StageReport, TableScan
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span
@@ -444,16 +445,16 @@ class StageRunner(Protocol):
         report: receives the counts of the stage's fragments.
         """
 
-    async def exchange(
-        self,
-        stage: ExchangeStage,
-        txn: Transaction,
-        give: Callable[[pa.RecordBatch], Awaitable[None]],
-        reports: Mapping[str, StageReport] = NO_REPORTS,
-    ) -> None:
-        """Repartition the leaves over the nodes, run the query on each partition, and pass its batches to `give`.
+    async def workers(self, scans: Mapping[str, TableScan]) -> Workers | None:
+        """Return the nodes that can work on a query with these leaves; None if the cluster cannot run graphs now.  Raises PortError."""
 
-        reports: by the leaf's name, receive the counts of its fragments.  Raises PortError, ExchangeBrokenError, SqlErrors.
+    async def run_graph(
+        self, graph: StageGraph, workers: Workers, given: Mapping[str, pa.Table], txn: Transaction, reports: Callable[[str], StageReport]
+    ) -> dict[str, pa.Table]:
+        """Run the stages of a graph, and return its results by name.  *Cancellation* frees the rows on all nodes.
+
+        given: the tables at the gateway that stages may read; reports: returns the report to fill for the name of a stage or a leaf.
+        Raises ExchangeBrokenError, PortError, SqlErrors.
         """
 
     @property
@@ -581,4 +582,4 @@ class RangeUnavailableError(PortError):
 
 
 class ExchangeBrokenError(PortError):
-    """Not all repartitioned rows reached their nodes.  The query can be run again with another plan."""
+    """A graph of stages has lost a node, or its ranges have moved.  The query can be planned and run again."""

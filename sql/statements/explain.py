@@ -18,7 +18,7 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.duckdb_queries.select import batches_of
 from dsdb.sql.execute.operators.duckdb_operators import EXPLAINING, REPLANNED
-from dsdb.sql.execute.operators.duckdb_runs import run_strategy, stages_of, table_of
+from dsdb.sql.execute.operators.duckdb_runs import query_run, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
 from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, write_scan
@@ -34,7 +34,7 @@ from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
 from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Operator, Replanned, Scan, Subplan
-from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
+from dsdb.sql.plan.runs.strategy import Strategy
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution, Plan
@@ -162,14 +162,14 @@ class _Analysis:
     async def _choose(self, query: DuckdbQuery, stages: SelectPlan, execution: Execution) -> Strategy:
         runner, statistics_of = execution.services.runner, execution.services.statistics.of
         with spending(Purpose.PLANNING):
-            strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
+            strategy = await query_run(execution).strategist.choose(stages)
             self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of)
         return strategy
 
     async def _run_stages(self, query: DuckdbQuery, plan: SelectPlan, execution: Execution) -> Result:
         strategy = await self._choose(query, plan, execution)
         stages, report, begun = self.stages[query], QueryReport(), time.perf_counter()
-        result = await run_strategy(strategy.plan, execution, strategy, report)
+        result = await run_strategy(plan, execution, strategy, report)
         if query is self._tree.in_duckdb and not self._tree.adds_nextval:
             # No operator needs the result of a whole statement.
             rows = len(result.rows or ()) if result.batches is None else sum([batch.num_rows async for batch in result.batches])
@@ -178,8 +178,11 @@ class _Analysis:
             table = await table_of(result, execution)
             rows, result = len(table), Result("SELECT", columns=result.columns, batches=batches_of(table))
         seconds = time.perf_counter() - begun
-        if isinstance(strategy, RunLocally) and not report.is_local:
-            stages[0].actual.append("it ran where its ranges are led, as it does not fit here: EXPLAIN shows how")
+        if report.strategy is not None and report.strategy is not strategy:
+            services = execution.services
+            stages = self.stages[query] = await explain_stages(
+                report.strategy, execution.parameters, services.runner, services.statistics.of
+            )
         add_counts(stages, rows, seconds, report)
         self._compiler.count_run(query, rows, seconds)
         return result

@@ -140,6 +140,11 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
         return {}
 
     @cached_property
+    def split_keys(self) -> dict[bytes, tuple[bytes, ...]]:
+        """Cache of the sample's keys, by the prefix of their index (the same module)."""
+        return {}
+
+    @cached_property
     def _common(self) -> dict[int, list[tuple[Datum, float]]]:
         return {}
 

@@ -2,7 +2,7 @@
 
 Blocks have eight rows in several pages and runs, record batches a few rows, writes of four rows are large, and semi-joins always apply.
 Values of 40 bytes are stored apart from their rows.
-Equal queries run in different ways: locally, as broadcast or hash joins, repartitioned, gathered, and with late materialisation.
+Equal queries run in different ways: locally, as graphs of stages with any exchanges, gathered, and with late materialisation.
 Indexes are intersected if that spares any lookup.
 A process begins with one slot, so that concurrent transactions wait for admission.
 
@@ -20,14 +20,17 @@ from functools import partial
 from typing import Any
 from unittest import mock
 
-from dsdb.flow import fragment, local_scan, scanning
+import msgspec
+
+from dsdb.flow import fragment, local_scan, scanning, task
 from dsdb.node import parts
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.duckdb.runtime import query_runner
-from dsdb.sql.execute.duckdb_queries import local_semi_joins
+from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans
 from dsdb.sql.execute.operators import bulk_limits, scans
-from dsdb.sql.plan.duckdb_plans.select import BroadcastPlans, SelectPlan
-from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
+from dsdb.sql.plan.exchanges import printing, sizes
+from dsdb.sql.plan.runs import late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.tree import scans as planned_scans
 from dsdb.sql.ports.stages import TableScan
 from dsdb.storage.columnar.caches import column_cache
@@ -59,8 +62,7 @@ _FOLDS_SOON = partial(
 _chance = random.Random(1)
 """Random, because taking turns could coincide with the calls of one query."""
 _is_here = local_scan.LocalReader.has
-_driven_by = BroadcastPlans.by
-_plan_repartitioned = distributed_joins._plan_repartitioned
+_choose = strategy.Strategist.choose
 _plan_keys_first = late_materialisation.plan_keys_first
 
 
@@ -74,19 +76,22 @@ def _materialise_late_sometimes(*rest: Any) -> late_materialisation.KeysFirst | 
     return _plan_keys_first(*rest) if _chance.random() < 0.5 else None
 
 
-def _repartition_sometimes(*rest: Any) -> SelectPlan | None:
-    """Repartition half of the queries with windows, groups or a sort."""
-    return _plan_repartitioned(*rest) if _chance.random() < 0.5 else None
+async def _distribute_sometimes(strategist: strategy.Strategist, query: SelectPlan) -> strategy.Strategy:
+    """Run half of the queries as graphs of stages."""
+    is_forced = strategist.distribute is strategy.Distribute.AUTO and _chance.random() < 0.5
+    return await _choose(msgspec.structs.replace(strategist, distribute=strategy.Distribute.ALWAYS) if is_forced else strategist, query)
 
 
-def _broadcast_sometimes(plans: BroadcastPlans, driver: str) -> SelectPlan | None:
-    """Use broadcast joins in half of the queries that allow them, and gather the others."""
-    return _driven_by(plans, driver) if _chance.random() < 0.5 else None
+def _any_cost(*_: object) -> float:
+    """Let chance decide between broadcasts, repartitions and later joins."""
+    return _chance.choice([1.0, 1e3, 1e9]) * _chance.random()
 
 
-def _can_broadcast_sometimes(known: object) -> bool:
-    """Treat the sent rows as few in half of the joins, so that these broadcast them and the others use a hash join."""
-    return _chance.random() < 0.5
+def _as_for_several_nodes(*arguments: Any) -> sizes.Sizes:
+    """Plan repartitions also for a lone node."""
+    found = sizes.Sizes(*arguments)
+    found.nodes = max(found.nodes, 2)
+    return found
 
 
 def small_bulk_limits(rows_one_by_one_max: int = 0) -> contextlib.AbstractContextManager[object]:
@@ -127,20 +132,19 @@ def small_sizes() -> Iterator[None]:
             (late_materialisation, "SPARED_COLUMNS_MIN", 0),
             (strategy, "plan_keys_first", _materialise_late_sometimes),
             (local_scan.LocalReader, "has", _run_locally_sometimes),
-            (BroadcastPlans, "by", _broadcast_sometimes),
             (query_runner, "STEPS_ROWS_MIN", 4),
-            (local_semi_joins, "LARGE_ROWS_MIN", 1),
-            (local_semi_joins, "PASSING_SHARE_MAX", 1),
+            (local_scans, "LARGE_ROWS_MIN", 1),
+            (key_transfer, "PASSING_SHARE_MAX", 1),
             (text_codes, "CODED_ROWS_MIN", 1),
-            (distributed_joins, "DRIVER_ROWS_MIN", 1),
-            (distributed_joins, "DRIVER_ROWS_PART", 0),
-            (distributed_joins, "EXCHANGED_BYTES_MIN", 0),
-            (distributed_joins, "EXCHANGE_MACHINES_MIN", 1),
-            (distributed_joins, "PARTITION_VALUES_MIN", 0),
-            (distributed_joins, "_plan_repartitioned", _repartition_sometimes),
+            (strategy.Strategist, "choose", _distribute_sometimes),
+            (printing, "Sizes", _as_for_several_nodes),
+            *[(sizes.Sizes, name, _any_cost) for name in ("scan_cost", "broadcast_cost", "repartition_cost")],
+            (sizes, "KEY_SHARE_MAX", 1.0),
+            (task, "LARGE_ROWS_MIN", 0),
+            (task, "RETURNED_BYTES_MAX", 64),
+            (task, "FILTERED_BYTES", 64),
             (column_refresh, "LOOK_S", 0.01),
             (column_refresh, "REFRESH_SHARE", 1.0),
-            (distributed_joins, "_can_broadcast", _can_broadcast_sometimes),
         ):
             stack.enter_context(mock.patch.object(module, name, value))
         stack.enter_context(small_bulk_limits(3))

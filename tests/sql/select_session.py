@@ -1,12 +1,11 @@
 """Runs queries over a few tables through binder, planner and DuckDB, without the executor."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from types import TracebackType
 from typing import Any
 
 import pyarrow as pa
 
-from dsdb.flow.exchange import Cut, partition_rows, partitioner
 from dsdb.flow.scanning import initials_of
 from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext
@@ -24,11 +23,10 @@ from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
-from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
 from dsdb.sql.plan.rewrites.rules import rewrite
-from dsdb.sql.plan.runs.strategy import choose_strategy
-from dsdb.sql.ports.stages import ExchangeStage, LeafStage, TableScan
+from dsdb.sql.plan.runs.strategy import Strategist
+from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row, primary_key, rows_of
 from dsdb.sql.types.sql_type import (
@@ -178,7 +176,6 @@ class TwoNodeRunner:
         """Number of scans that read local replicas."""
         self.stages: list[LeafStage] = []
         self.closed = 0
-        self.exchanges: list[ExchangeStage] = []
 
     async def run(self, stage: LeafStage, txn: LocalTransaction, report: object = None) -> AsyncIterator[pa.RecordBatch]:
         self.stages.append(stage)
@@ -200,21 +197,6 @@ class TwoNodeRunner:
                     yield part
         finally:
             self.closed += 1
-
-    async def exchange(
-        self, stage: ExchangeStage, txn: LocalTransaction, give: Callable[[pa.RecordBatch], Awaitable[None]], reports: object = None
-    ) -> None:
-        self.exchanges.append(stage)
-        parts: list[dict[str, pa.Table]] = [{}, {}]
-        for leaf in stage.leaves:
-            cut = Cut("", leaf.column, 2, b"", leaf.keeps_null, leaf.order)
-            cuts = [partition_rows(batch.cast(leaf.schema), cut, partitioner(cut)) async for batch in self.run(leaf.stage, txn)]
-            for part, batches in zip(parts, zip(*cuts)):
-                part[leaf.name] = pa.Table.from_batches(batches, leaf.schema)
-        beside = {side.name: pa.ipc.open_stream(side.data).read_all() for side in stage.beside}
-        for part in parts:
-            for batch in (await self._duckdb.run(stage.sql, part | beside, is_bounded=True)).to_batches():
-                await give(batch)
 
     def seen_rows(self, spans: Sequence[Any]) -> int | None:
         return None
@@ -292,7 +274,7 @@ class SelectSession:
 
     async def explain(self, sql: str, *parameters: tuple[SqlType, Datum]) -> list[str]:
         values = [*(value for _, value in parameters), NOW, SESSION]
-        strategy = await choose_strategy(self.plan(sql, parameters), values, self.runner, nothing_known)  # type: ignore[arg-type]
+        strategy = await Strategist(values, self.runner).choose(self.plan(sql, parameters))  # type: ignore[arg-type]
         return text_lines(await explain_stages(strategy, values, self.runner))  # type: ignore[arg-type]
 
 

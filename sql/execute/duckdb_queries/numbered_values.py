@@ -27,8 +27,8 @@ from dsdb.sql.duckdb.printer import duckdb_output, duckdb_sql
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.ir.rewriting import column_names, substitute_parameters
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
-from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.plan.runs.passed_columns import PassedColumn, number_name, passed_columns, with_early_values, with_numbers
+from dsdb.sql.ports.stages import WIDE_BYTES
 from dsdb.sql.resources.mapped_files import limit_resident_pages
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
@@ -155,7 +155,7 @@ class NumberedValues:
     def _is_long(self, column: pa.ChunkedArray) -> bool:
         """Tell whether DuckDB should not keep a column's long values, if a join repeats them for the rows of the largest input."""
         repeats = max(map(len, self.inputs.values())) / max(len(column), 1)
-        size = sum([int(sizes[sizes >= distributed_joins.WIDE_BYTES].sum()) for sizes in map(_sizes, column.chunks)])
+        size = sum([int(sizes[sizes >= WIDE_BYTES].sum()) for sizes in map(_sizes, column.chunks)])
         return bool(size * repeats >= self._kept_bytes_max)
 
     async def batches(self, result: pa.Table, schema: pa.Schema) -> AsyncIterator[pa.RecordBatch]:

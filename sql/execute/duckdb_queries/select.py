@@ -2,16 +2,19 @@
 
     StreamLeaf     leaf ══ batches ══▶ result
     RunLocally     scans ══ semi-joins ══ tables t1_rows, … ══▶ DuckDB ══▶ result      the leaves' queries stand within the gateway's
+    RunGraph       stages on all nodes ══ tables x1, x2, … ══▶ DuckDB ══▶ result
     GatherLeaves   leaves ══ tables t1, t2, … ══▶ DuckDB ══▶ result
 
 Virtual tables, and tables that the client sent with the statement, are further inputs of DuckDB's query.
 
 Invariants:
 - A result's batches have exactly the schema of its columns.
+- A graph that breaks off has given nothing, so the query runs again: as another graph, and in the end by gathering its leaves.
 - Closing a result's batches early stops its leaves.
 - Except for `StreamLeaf`, all rows were read when `QueryRun.result` returns: the transaction's reads are then known.
 """
 
+import logging
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
@@ -29,19 +32,18 @@ from dsdb.sql.duckdb.runtime.column_calls import with_calls
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner, mean_lengths
 from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.duckdb_queries.leaves import Gathering
-from dsdb.sql.execute.duckdb_queries.local_semi_joins import reduce_scans
+from dsdb.sql.execute.duckdb_queries.local_scans import read_scans
 from dsdb.sql.execute.duckdb_queries.query_inputs import ChangeInputs
 from dsdb.sql.ir.scalars import ColumnRef
 from dsdb.sql.plan.duckdb_plans.select import GivenInput, LeafPlan, SelectPlan, streamed_changes
 from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst
 from dsdb.sql.plan.runs.stages import gateway_sql, leaf_schema, local_sql, scan_name
-from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback
+from dsdb.sql.plan.runs.strategy import Distribute, GatherLeaves, RunGraph, RunLocally, Strategist, Strategy, StreamLeaf
 from dsdb.sql.plan.runs.text_codes import NOT_ENCODED, EncodedScans, encode_texts, find_encodable
-from dsdb.sql.ports.stages import LeafStage, StageReport
+from dsdb.sql.ports.stages import WIDE_BYTES, LeafStage, StageReport
 from dsdb.sql.ports.transactions import ExchangeBrokenError, StageRunner, Transaction
 from dsdb.sql.resources.memory_budget import tied
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
@@ -58,9 +60,16 @@ from dsdb.timeline import Purpose, spending
 with deferrable_imports():
     from dsdb.sql.execute.duckdb_queries.numbered_values import NumberedValues
 
+log = logging.getLogger("dsdb.flow")
+
+GRAPH_TRIES = 3
+"""Graphs that may break off before a query gathers its leaves instead."""
+_VALUE_ERRORS = ("21", "22")
+"""The classes of SQLSTATEs that a row causes."""
 STREAMED_BATCH_ROWS = 16_384
 """Rows of a batch of a result that the gateway computed."""
 
+_Computed: TypeAlias = RunLocally | RunGraph | GatherLeaves
 VirtualRows: TypeAlias = Callable[[TableDescriptor, Sequence[int]], Awaitable[Sequence[Row]]]
 """Gives the rows of a virtual table, with the columns at some positions."""
 
@@ -85,11 +94,17 @@ class QueryRun(msgspec.Struct, eq=False):
     """Whether the report also gets DuckDB's time and the sizes of its inputs."""
     count: Callable[[LeafPlan, int], None] = lambda *_: None
     """Is told each leaf that has run, and the rows that it has read."""
+    distribute: Distribute = Distribute.AUTO
+
+    @property
+    def strategist(self) -> Strategist:
+        """Chooses how the query runs."""
+        return Strategist(self.parameters, self.runner, self.statistics_of, self.duckdb.exchange_bytes_max, self.distribute)
 
     async def result(self, plan: SelectPlan, strategy: Strategy | None = None) -> Result:
         """Run a plan; strategy: one that was chosen for it already.  Raises SqlErrors; of a streamed result the batches raise them."""
         with spending(Purpose.PLANNING):
-            strategy = strategy or await choose_strategy(plan, self.parameters, self.runner, self.statistics_of)
+            strategy = strategy or await self.strategist.choose(plan)
         if isinstance(strategy, StreamLeaf):
             return Result("SELECT", columns=plan.columns, batches=self._streamed(strategy))
         if (use := streamed_changes(plan)) is not None and self.changes is not None:
@@ -137,7 +152,7 @@ class QueryRun(msgspec.Struct, eq=False):
         spans = tuple([point_span(key) for key in sorted(found)])
         return msgspec.structs.replace(stage, scan=msgspec.structs.replace(stage.scan, spans=spans, bounds=()))
 
-    async def _computed(self, plan: SelectPlan, strategy: RunLocally | GatherLeaves) -> tuple[AsyncIterator[pa.RecordBatch], int]:
+    async def _computed(self, plan: SelectPlan, strategy: _Computed) -> tuple[AsyncIterator[pa.RecordBatch], int]:
         """Run the gateway's query.  Return its batches, and the number of their rows."""
         inputs = await self._virtual_inputs(plan)
         inputs |= {use.input_name: _given_rows(use, self.given[use.place]) for use in plan.given}
@@ -146,25 +161,27 @@ class QueryRun(msgspec.Struct, eq=False):
             inputs[changes.input_name] = await self.changes.table(changes)
         encoded = NOT_ENCODED
         if isinstance(strategy, RunLocally):
-            scanned = await self._scan(strategy)
+            scanned = await read_scans(strategy, self.parameters, self.txn, self.runner, self.duckdb, self.report)
             if scanned is None:
-                strategy = await self._fallback(strategy, None, plan)
+                strategy = await self.strategist.graph(plan) or await self.strategist.gather(plan)
             else:
-                reduced = await reduce_scans(strategy.plan, self.parameters, scanned, self.duckdb)
-                encoded = await _encode_groups(strategy.plan, reduced)
+                encoded = await _encode_groups(strategy.plan, scanned)
                 inputs |= encoded.tables
                 for leaf in strategy.plan.leaves:
                     if calls := strategy.calls.get(leaf.input_name):
                         inputs[scan_name(leaf)] = await with_calls(inputs[scan_name(leaf)], calls, self.duckdb.threads)
+        if isinstance(strategy, RunGraph):
+            strategy, inputs = await self._run_graph(strategy, plan, inputs)
         if isinstance(strategy, GatherLeaves):
-            strategy, gathered = await self._gather(strategy, plan)
-            inputs |= gathered
+            spool = self.duckdb.spool()
+            inputs |= await Gathering(strategy, self.parameters, self.txn, self.runner, spool, self.report).run()
+            self.report.bytes_in_files = spool.file_bytes
         for leaf in strategy.plan.leaves:
             self.count(leaf, self.report.stage(leaf.input_name).rows_read)
         begun = time.perf_counter()
         table, numbered = await self._run_query(strategy, inputs, encoded)
         if self.is_explained:
-            self.report.is_local = isinstance(strategy, RunLocally)
+            self.report.strategy = strategy
             self.report.engine_s = time.perf_counter() - begun
             self.report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
             self.report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
@@ -177,10 +194,10 @@ class QueryRun(msgspec.Struct, eq=False):
         return batches_of(tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)), table.num_rows
 
     async def _run_query(
-        self, strategy: RunLocally | GatherLeaves, inputs: Mapping[str, pa.Table], encoded: EncodedScans
+        self, strategy: _Computed, inputs: Mapping[str, pa.Table], encoded: EncodedScans
     ) -> "tuple[pa.Table, NumberedValues | None]":
         """Run the gateway's query over its inputs.  If these have long values, the result may have numbers for them."""
-        plan = strategy.printed if isinstance(strategy, RunLocally) else strategy.plan
+        plan = strategy.plan if isinstance(strategy, GatherLeaves) else strategy.printed
         printed = (
             partial(local_sql, scanned=encoded.tables, selected=SELECTED) if isinstance(strategy, RunLocally) else partial(gateway_sql)
         )
@@ -203,27 +220,27 @@ class QueryRun(msgspec.Struct, eq=False):
                 raise
         return await run(numbered, [*candidates, *early])
 
-    async def _scan(self, strategy: RunLocally) -> dict[str, pa.Table] | None:
-        """Scan the tables of a query at this node; None if they are too large, or it has not all of them any more."""
-        leaves = strategy.plan.leaves
-        told = [self.report.stage(leaf.input_name) for leaf in leaves]
-        bytes_max = self.duckdb.exchange_bytes_max
-        tables = await self.runner.read_local(strategy.scans, self.txn, bytes_max=bytes_max, reports=told)
-        return None if tables is None else dict(zip(map(scan_name, leaves), tables, strict=True))
-
-    async def _gather(self, strategy: GatherLeaves, plan: SelectPlan) -> tuple[GatherLeaves, dict[str, pa.Table]]:
-        """Run the leaves, once more without a distributed join if that breaks off; say by which strategy they ran."""
-        spool = self.duckdb.spool()
-        try:
-            gathered = await Gathering(strategy, self.parameters, self.txn, self.runner, spool, self.report).run()
-        except (BroadcastTooLargeError, ExchangeBrokenError) as error:
-            strategy, spool = await self._fallback(strategy, error, plan), self.duckdb.spool()
-            gathered = await Gathering(strategy, self.parameters, self.txn, self.runner, spool, self.report).run()
-        self.report.bytes_in_files = spool.file_bytes
-        return strategy, gathered
-
-    async def _fallback(self, failed: Strategy, error: Exception | None, plan: SelectPlan) -> GatherLeaves:
-        return await fallback(failed, error, plan, self.parameters, self.runner, self.statistics_of)
+    async def _run_graph(
+        self, strategy: RunGraph, plan: SelectPlan, given: dict[str, pa.Table]
+    ) -> tuple[RunGraph | GatherLeaves, dict[str, pa.Table]]:
+        """Run a graph.  Return the one that has run and its results, or else how to gather the leaves and the given tables."""
+        graph: RunGraph | None = strategy
+        is_narrow, tries = True, 0
+        while graph is not None:
+            try:
+                return graph, await self.runner.run_graph(graph.graph, graph.workers, given, self.txn, self.report.stage)
+            except ExchangeBrokenError as error:
+                log.info("the stages of a query broke off: %s", error)
+                tries += 1
+                self.report.broken.append(str(error))
+            except SqlError as error:
+                if not error.sqlstate.startswith(_VALUE_ERRORS) or error.context is not None:
+                    raise
+                # A stage may compute a value that the whole query would not have needed.
+                is_narrow, tries = False, tries if is_narrow and isinstance(error, NumericOutOfRangeError) else GRAPH_TRIES
+            self.report.stages.clear()
+            graph = await self.strategist.graph(plan, is_narrow=is_narrow) if tries < GRAPH_TRIES else None
+        return await self.strategist.gather(plan), given
 
     async def _virtual_inputs(self, plan: SelectPlan) -> dict[str, pa.Table]:
         inputs: dict[str, pa.Table] = {}
@@ -242,7 +259,7 @@ def _maybe_long(inputs: Mapping[str, pa.Table], bytes_max: int) -> list[str]:
         name
         for table in inputs.values()
         for name, length in mean_lengths(table).items()
-        if length * (rows_max if length >= distributed_joins.WIDE_BYTES else len(table)) >= bytes_max
+        if length * (rows_max if length >= WIDE_BYTES else len(table)) >= bytes_max
     ]
 
 

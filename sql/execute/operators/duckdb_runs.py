@@ -31,7 +31,7 @@ with deferrable_imports():
     from dsdb.sql.execute.duckdb_queries.select import QueryRun
     from dsdb.sql.plan.explain.report import QueryReport
     from dsdb.sql.plan.runs.long_lists import scan_long_lists
-    from dsdb.sql.plan.runs.strategy import Strategy
+    from dsdb.sql.plan.runs.strategy import Distribute, Strategy
 
 PART_BYTES_MAX = 16 << 20
 """Rows of a result that take more memory go to the spool, however few they are."""
@@ -65,8 +65,13 @@ async def run_strategy(
     given: Sequence[GivenTable] = (),
 ) -> Result:
     """Run stages.  strategy: one that was chosen for them already; report: is told what was done; given: replace the client's tables."""
+    return await query_run(execution, report, given).result(stages, strategy)
+
+
+def query_run(execution: Execution, report: QueryReport | None = None, given: Sequence[GivenTable] = ()) -> QueryRun:
+    """Prepare the run of a query for a statement."""
     services = execution.services
-    run = QueryRun(
+    return QueryRun(
         execution.parameters,
         execution.txn,
         services.runner,
@@ -78,8 +83,8 @@ async def run_strategy(
         report=report or QueryReport(),
         is_explained=report is not None,
         count=partial(_count_leaf, execution),
+        distribute=Distribute(execution.session.settings["distribute"]),
     )
-    return await run.result(stages, strategy)
 
 
 def _count_leaf(execution: Execution, leaf: LeafPlan, rows: int) -> None:

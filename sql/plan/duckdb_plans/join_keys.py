@@ -12,54 +12,27 @@ Invariants:
 - The target is a table of the same block as the condition.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
-import msgspec
-
-from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.ir.relational import Block, Derived, Expansion, JoinSide, Quantified, Query, Select, SubQuery, TableInput
 from dsdb.sql.ir.rewriting import relations_in
 from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, comparator_of, conjuncts_of
+from dsdb.sql.ports.stages import KeyEdge
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 _KEY_TYPES = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.OID, TypeName.TEXT, TypeName.NAME, TypeName.DATE)
 
 
-class KeyEdge(msgspec.Struct, frozen=True, kw_only=True):
-    """The query needs only rows of the target whose column has a value of the source's column.
-
-    Tables are given by input name, columns by DuckDB name.  is_outer: the source's rows are kept also without such a row.
-    """
-
-    source: str
-    source_column: str
-    target: str
-    target_column: str
-    is_outer: bool = False
-
-
-def key_edges(tree: Query, sources: Sequence[BaseSource]) -> tuple[KeyEdge, ...]:
-    """Find the equalities of a bound query, in each direction in which they restrict a table."""
-    owners = {name: source.input_name for source in sources for name in source.positions}
+def key_edges(tree: Query, owners: Mapping[str, str]) -> tuple[KeyEdge, ...]:
+    """Find the equalities of a bound query, in each direction in which they restrict a table.  owners: the table of each column."""
     edges: list[KeyEdge] = []
     for block in [node for node in relations_in(tree) if owners and isinstance(node, Block)]:
         direct = set(_tables(block))
         for conjunct in _conditions(block):
             edges += _edges(conjunct, owners, direct)
         for extended, conjunct in _outer_conditions(block):
-            edges += [msgspec.structs.replace(edge, is_outer=True) for edge in _edges(conjunct, owners, {extended})]
+            edges += _edges(conjunct, owners, {extended})
     return tuple(dict.fromkeys(edges))
-
-
-def edges_to(driver: str, tree: Query, sources: Sequence[BaseSource]) -> tuple[KeyEdge, ...]:
-    """Return the equalities between the driver of a broadcast join and other tables, each with the driver as its target."""
-    found: list[KeyEdge] = []
-    for edge in key_edges(tree, sources):
-        if edge.is_outer:
-            continue
-        turned = KeyEdge(source=edge.target, source_column=edge.target_column, target=edge.source, target_column=edge.source_column)
-        found += [one for one in (edge, turned) if one.target == driver]
-    return tuple(dict.fromkeys(found))
 
 
 def _tables(block: Block) -> Iterator[str]:

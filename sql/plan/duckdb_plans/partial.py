@@ -10,17 +10,9 @@
         leaf t1     SELECT c2, c3 FROM input ORDER BY c3 LIMIT 5                                                (of each part)
         gateway     unchanged
 
-    SELECT n_name, sum(l_price) FROM lineitem AS t1 CROSS JOIN nation AS t2 … GROUP BY n_name
-
-        leaf t2     gathered, and broadcast to the nodes of lineitem
-        leaf t1     SELECT n_name, sum(l_price) AS p1 FROM input AS t1 CROSS JOIN t2 … GROUP BY n_name          (of each part of lineitem)
-        gateway     SELECT n_name, sum(p1) FROM t1 GROUP BY n_name
-
     SELECT … FROM (SELECT c2 AS c5, row_number() OVER (PARTITION BY c2 ORDER BY c3) AS c6 FROM t1) WHERE c6 <= 2       (or DISTINCT ON)
         leaf t1     SELECT c2, c3 FROM input QUALIFY row_number() OVER (PARTITION BY c2 ORDER BY c3) <= 2       (of each part)
         gateway     unchanged
-
-A join with ORDER BY and LIMIT is split in the same way: the leaf gives the first of its joined rows.
 
 The gateway's query combines the results.  It is right for any number of parts of any size, also for none.  For an aggregate over DISTINCT
 values, the leaf also groups by these values.  Grouping sets are computed from the finest groups.
@@ -30,12 +22,12 @@ Invariants:
 - The split query has the same result, except for rows that tie at a LIMIT and the last digits of floating-point sums.
 - Rows that a leaf drops by their rank change the rank of no others: all windows of the block are the same, and its only reader drops them.
 
-Not here: aggregates without partial results (string_agg, percentiles, regressions), whose rows are gathered.
+Not here: aggregates without partial results (string_agg, percentiles, regressions), which need all rows of a group.  Joins, whose
+aggregates a graph of stages splits in the same way (`dsdb.sql.plan.exchanges`).
 """
 
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 import msgspec
@@ -48,7 +40,7 @@ from dsdb.sql.functions import decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, duckdb_exact_spread
 from dsdb.sql.functions.numbers.money import DUCKDB_SUM
 from dsdb.sql.functions.sort_keys import duckdb_extreme
-from dsdb.sql.ir.properties import group_aggregates, has_volatile, is_window_call, window_calls
+from dsdb.sql.ir.properties import group_aggregates, is_window_call, window_calls
 from dsdb.sql.ir.relational import (
     CommonTable,
     CteReference,
@@ -81,17 +73,14 @@ from dsdb.sql.ir.scalars import (
     constant,
     duckdb_text,
     is_constant,
-    sorted_values,
 )
-from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
-from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.types.builtin.money import MONEY
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, NUMERIC, SqlType, TypeName
 
 with deferrable_imports():
     from dsdb.sql.duckdb.casts import duckdb_type
     from dsdb.sql.duckdb.printer import render
-    from dsdb.sql.plan.duckdb_plans.block_rows import BlockRows, block_rows, read_once
+    from dsdb.sql.plan.duckdb_plans.block_rows import block_rows, read_once
 
 _SELF_COMBINING = {
     **{name: name for name in ("min", "max", "any_value", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor")},
@@ -109,35 +98,10 @@ _MERGED_MOMENTS = (
 [Chan, Golub, LeVeque, "Updating formulae and a pairwise algorithm for computing sample variances", 1979]."""
 
 
-class Partitioning(msgspec.Struct, frozen=True, kw_only=True):
-    """How the rows of a leaf are repartitioned, so that its query can run over each part alone.
-
-    columns: any of them can decide a row's part; is_sorted: by ranges of values, so that the parts follow one another, else by hash;
-    order: the bounds of these ranges, once the planner has chosen them.
-    """
-
-    columns: tuple[str, ...]
-    is_sorted: bool = False
-    descending: bool = False
-    nulls_first: bool = False
-    order: PartitionOrder | None = None
-
-
 class PartialQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """The part of an aggregation that a leaf computes, from any part of its rows.
-
-    query: bound, over the leaf's input name; broadcast: other leaves that it joins, whose rows are sent to it; edges:
-    the join keys between these and the leaf; hash_join: the join key, if one of them is not broadcast, but both tables are repartitioned
-    by its columns; partitioning: the query needs whole groups, so the leaf's rows are repartitioned first (`repartition`).
-    """
+    """The part of an aggregation that a leaf computes, from any part of its rows.  query: bound, over the leaf's input name."""
 
     query: Select
-    broadcast: tuple[str, ...] = ()
-    edges: tuple[KeyEdge, ...] = ()
-    hash_join: KeyEdge | None = None
-    partitioning: Partitioning | None = None
-    tail: "LeafTail | None" = None
-    """Of a join without aggregates: the joined rows that suffice."""
 
     @property
     def columns(self) -> list[tuple[str, SqlType]]:
@@ -148,7 +112,7 @@ class PartialQuery(msgspec.Struct, frozen=True, kw_only=True):
 class LeafTail(msgspec.Struct, frozen=True, kw_only=True):
     """Rows that a leaf may drop from each part: all but the first `limit` + `offset` by `order`, or duplicates.
 
-    first: instead of these, a condition on a window function that keeps the first rows of each group (`_first_rows`).
+    first: instead of these, a condition on a window function that keeps the first rows of each group (`first_rows`).
     """
 
     order: tuple[SortKey, ...] = ()
@@ -166,11 +130,8 @@ class SplitQuery(msgspec.Struct, frozen=True):
     tails: Mapping[str, LeafTail] = {}
 
 
-def split(tree: Query, sources: Sequence[BaseSource], driver: str | None = None) -> SplitQuery:
-    """Split the blocks of a bound query where possible.
-
-    sources: the tables that leaves read; driver: the table whose leaf runs the joins of a block.
-    """
+def split(tree: Query, sources: Sequence[BaseSource]) -> SplitQuery:
+    """Split the blocks of a bound query that read one table, where possible.  sources: the tables that leaves read."""
     by_name = read_once(tree, sources)
     partials: dict[str, PartialQuery] = {}
     tails: dict[str, LeafTail] = {}
@@ -178,51 +139,44 @@ def split(tree: Query, sources: Sequence[BaseSource], driver: str | None = None)
 
     def divided(block: Relational) -> Relational:
         # If the block inside was split, this one has groups in place of the table's rows.
-        if not isinstance(block, Select) or (rows := block_rows(block, by_name)) is None or not partials.keys().isdisjoint(rows.sources):
+        if not isinstance(block, Select) or (rows := block_rows(block, by_name)) is None or rows.table in partials:
             return block
-        name = driver if len(rows.sources) > 1 else next(iter(rows.sources))
-        if name is None or name not in rows.divisible:
+        if not block.group and not group_aggregates(*block.results):
+            if (tail := _tail(block, tree)) is not None:
+                tails[rows.table] = tail
             return block
-        leaf, tail = None, None
-        if block.group or group_aggregates(*block.results):
-            with suppress(_UnsplittableError):
-                block, leaf = _Splitter(block, rows, numbers).split()
-        elif len(rows.sources) > 1:
-            leaf, tail = _first_joined(block, rows), _top_rows(block)
-        elif (tail := _tail(block, tree)) is not None:
-            tails[name] = tail
-        if leaf is None:
+        if (parts := split_groups(block, rows.columns, numbers)) is None:
             return block
-        partials[name] = PartialQuery(query=leaf, broadcast=tuple([other for other in rows.sources if other != name]), tail=tail)
-        return block.reading(TableInput(name, leaf.columns))
+        final, leaf = parts
+        partials[rows.table] = PartialQuery(query=leaf)
+        return final.reading(TableInput(rows.table, leaf.columns))
 
     return SplitQuery(transformed(tree, divided), partials, tails)
+
+
+def split_groups(
+    block: Select, columns: frozenset[str], numbers: Iterator[int], disjoint: Scalar | None = None
+) -> tuple[Select, Select] | None:
+    """Return an aggregating block that combines partial results, and the query for these; None if it cannot be split.
+
+    columns: of its rows; numbers: for new names; disjoint: a value whose equal rows are all in one part.
+    """
+    try:
+        return _Splitter(block, columns, numbers, disjoint).split()
+    except _UnsplittableError:
+        return None
 
 
 def _tail(block: Select, tree: Query) -> LeafTail | None:
     """Return which rows a leaf may drop, for a block of a query that does not aggregate."""
     if not isinstance(block.first, TableInput) or block.joins or block.where:
         return None
-    first = _first_rows(block, tree)
+    first = first_rows(block, tree)
     if first is not None:
         return LeafTail(first=first)
     if has_query(*block.results) or window_calls(*block.results) or block.distinct_on:
         return None
     return LeafTail(is_distinct=True) if block.is_distinct else _top_rows(block)
-
-
-def _first_joined(block: Select, rows: BlockRows) -> Select | None:
-    """Return the driver's query for a sorted join with a LIMIT: it joins its rows, and gives the first of them."""
-    if block.is_distinct or not block.order or block.limit is None or block.sub_queries or window_calls(*block.results):
-        return None
-    used = {name: node for name, node in columns_in(block.results).items() if name in rows.columns}
-    if (
-        not used
-        or any(node.type.name is TypeName.INTERVAL for node in used.values())
-        or any(map(has_volatile, sorted_values(written_order(block))))
-    ):
-        return None
-    return block.only_rows(outputs_of(used))
 
 
 def _top_rows(block: Select) -> LeafTail | None:
@@ -238,9 +192,10 @@ class _UnsplittableError(Exception):
 class _Splitter:
     """Splits one aggregating block."""
 
-    def __init__(self, block: Select, rows: BlockRows, numbers: Iterator[int]) -> None:
+    def __init__(self, block: Select, columns: frozenset[str], numbers: Iterator[int], disjoint: Scalar | None) -> None:
         self._block = block
-        self._rows = rows
+        self._columns = columns
+        self._disjoint = disjoint
         self._numbers = numbers
         self._known: dict[str, str] = {}
         """Names of partial aggregates and distinct values, by their text."""
@@ -263,10 +218,7 @@ class _Splitter:
         known = {*given, *self._block.columns}
         if not given or any(isinstance(node, ColumnRef) and node.name not in known for node in own_nodes(*results)):
             raise _UnsplittableError
-        if (
-            not column_names(results) & self._rows.columns <= groups.keys()
-            or not column_names(self._outputs.values()) <= self._rows.columns
-        ):
+        if not column_names(results) & self._columns <= groups.keys() or not column_names(self._outputs.values()) <= self._columns:
             raise _UnsplittableError
         if any(value.type.name is TypeName.INTERVAL for value in given.values()):
             raise _UnsplittableError
@@ -281,7 +233,8 @@ class _Splitter:
         name, arguments, condition, result = called.name, called.arguments, called.condition, called.type
         if has_query(called) or called.order:
             raise _UnsplittableError
-        if called.is_distinct and name not in ("min", "max", "bool_and", "bool_or", "every"):
+        is_additive = name == "count" and arguments == (self._disjoint,)
+        if called.is_distinct and not is_additive and name not in ("min", "max", "bool_and", "bool_or", "every"):
             return self._of_distinct(called)
         if name in _SELF_COMBINING and not (result.is_bits and name.startswith("bit_")):
             part = self._part(called, condition)
@@ -359,8 +312,8 @@ _KEPT = {Comparator.LT: Comparator.LT, Comparator.LE: Comparator.LE, Comparator.
 """The comparison for a part, by that for the whole table: a row's rank in its part may be lower."""
 
 
-def _first_rows(block: Select, tree: Query) -> Scalar | None:
-    """Return the condition on a window function by which a leaf keeps rows of a block without joins or aggregates; None: it keeps all."""
+def first_rows(block: Select, tree: Query) -> Scalar | None:
+    """Return the condition on a window function by which any part keeps rows of a block without aggregates; None: it keeps all."""
     if (block.counts and not block.is_distinct) or has_query(*block.results):
         return None
     return _of_distinct_on(block) if block.is_distinct else _of_ranks(block, tree)

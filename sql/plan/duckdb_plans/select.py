@@ -20,7 +20,6 @@ Not here: binding (`dsdb.sql.bind.queries`); how a plan runs with given values (
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache, partial
 
 import msgspec
 
@@ -38,9 +37,10 @@ from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.spans import KeyAccess, key_access, primary_access
-from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge, edges_to, key_edges
+from dsdb.sql.plan.duckdb_plans.join_keys import key_edges
 from dsdb.sql.plan.duckdb_plans.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.duckdb_plans.partition_groups import GroupSource, PartitionGroup, with_groups
+from dsdb.sql.ports.stages import KeyEdge
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import NUMERIC
@@ -50,7 +50,6 @@ from dsdb.storage.keys import Span, point_span
 with deferrable_imports():
     from dsdb.sql.duckdb.rewrites import rewrite_for_duckdb
     from dsdb.sql.plan.access.key_order import key_direction
-    from dsdb.sql.plan.duckdb_plans.repartition import repartition_blocks
 
 
 class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -159,54 +158,17 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     offset: Scalar | None = None
     in_key_order: bool = False
     plain: "SelectPlan | None" = None
-    """The same query with leaves that only scan and filter, for a node that has all rows.  None: this plan is that already."""
+    """The same query with leaves that only scan and filter, for a local run or a graph of stages.  None: this plan is that already."""
     texts: dict[str, str] = {}
     """As of `LeafPlan`."""
-    broadcasts: "BroadcastPlans | None" = None
-    """Plans with a broadcast join, of a plain plan with several leaves."""
-    repartitioned: "Callable[[], SelectPlan | None] | None" = None
-    """Of a plain plan: gives the one that repartitions rows for windows, groups or a sort, if there is one."""
 
     def with_leaves(self, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> "SelectPlan":
         """Return the plan, in all its forms, with other leaves that give the same rows.
 
         keeps_texts: the leaves have the same queries as before.
         """
-        again = partial(_changed, change=change, keeps_texts=keeps_texts)
-        broadcasts, repartitioned = self.broadcasts, self.repartitioned
-        return msgspec.structs.replace(
-            self,
-            leaves=tuple(map(change, self.leaves)),
-            plain=again(self.plain),
-            texts=self.texts if keeps_texts else {},
-            broadcasts=None if broadcasts is None else BroadcastPlans(lambda driver: again(broadcasts.by(driver))),
-            repartitioned=None if repartitioned is None else lambda: again(repartitioned()),
-        )
-
-
-def _changed(plan: SelectPlan | None, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> SelectPlan | None:
-    return None if plan is None else plan.with_leaves(change, keeps_texts=keeps_texts)
-
-
-class BroadcastPlans:
-    """The plans of a query that broadcast all rows but those of one leaf, the driver, which joins them where its rows are.
-
-    Each is made when it is first needed.
-    """
-
-    def __init__(self, make: Callable[[str], SelectPlan | None]) -> None:
-        self._make = make
-        self._made: dict[str, SelectPlan | None] = {}
-
-    def by(self, driver: str) -> SelectPlan | None:
-        """Return the plan with a leaf as the driver, by its input name; None if the query cannot be divided along it."""
-        if driver not in self._made:
-            self._made[driver] = self._make(driver)
-        return self._made[driver]
-
-    def refuse(self, driver: str) -> None:
-        """Never return the plan with this driver again."""
-        self._made[driver] = None
+        plain = None if self.plain is None else self.plain.with_leaves(change, keeps_texts=keeps_texts)
+        return msgspec.structs.replace(self, leaves=tuple(map(change, self.leaves)), plain=plain, texts=self.texts if keeps_texts else {})
 
 
 def plan_select(query: WholeQuery) -> SelectPlan:
@@ -225,30 +187,10 @@ def plan_select(query: WholeQuery) -> SelectPlan:
             columns=columns, leaves=(leaf,), gateway=None, limit=tree.limit, offset=tree.offset, in_key_order=bool(tree.order)
         )
     plain = _gather_plan(sources, at_leaves, columns, SplitQuery(tree))
-    plain = msgspec.structs.replace(plain, repartitioned=cache(partial(_repartitioned, plain, sources, at_leaves)))
-    if len(at_leaves) > 1:
-        plain = msgspec.structs.replace(plain, broadcasts=BroadcastPlans(partial(_broadcast_plan, plain, sources, at_leaves)))
     parts = split(tree, at_leaves)
     if not parts.partials and not parts.tails:
         return plain
     return msgspec.structs.replace(_gather_plan(sources, at_leaves, columns, parts), plain=plain)
-
-
-def _repartitioned(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource]) -> SelectPlan | None:
-    assert plan.gateway is not None, "its leaves only scan and filter"
-    parts = repartition_blocks(split(plan.gateway, at_leaves), at_leaves)
-    return None if parts is None else _gather_plan(sources, at_leaves, plan.columns, parts)
-
-
-def _broadcast_plan(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], driver: str) -> SelectPlan | None:
-    assert plan.gateway is not None, "several leaves are gathered"
-    parts = split(plan.gateway, at_leaves, driver)
-    if driver not in parts.partials or not parts.partials[driver].broadcast:
-        return None
-    partial = msgspec.structs.replace(parts.partials[driver], edges=edges_to(driver, parts.partials[driver].query, at_leaves))
-    parts = msgspec.structs.replace(parts, partials={**parts.partials, driver: partial})
-    edges = tuple(edge for edge in plan.edges if driver not in (edge.source, edge.target))
-    return msgspec.structs.replace(_gather_plan(sources, at_leaves, plan.columns, parts), edges=edges)
 
 
 def _gather_plan(
@@ -265,7 +207,7 @@ def _gather_plan(
         virtual=tuple(VirtualInput(input_name=each.input_name, table=each.table, columns=_used_columns(each, used)) for each in virtual),
         given=tuple(_given_input(source, used) for source in sources if is_given(source.table)),
         changes=tuple(_changes_input(source, used) for source in sources if isinstance(source, ChangesSource)),
-        edges=key_edges(tree, at_leaves),
+        edges=key_edges(tree, {name: source.input_name for source in at_leaves for name in source.positions}),
     )
 
 

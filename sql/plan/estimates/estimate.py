@@ -4,8 +4,7 @@ Not here: the shares of conditions (`selectivity`).
 """
 
 from collections.abc import Iterable, Sequence
-
-import pyarrow as pa
+from contextlib import suppress
 
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -23,12 +22,16 @@ from dsdb.sql.plan.estimates.selectivity import Selectivity, distinct_left
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf as StatisticsOf
 from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics
+from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import field_name
 
 WIDTH_DEFAULT = 8.0
 """Bytes of a value of an unknown column."""
 GROUP_ROWS = 10
 """Rows that have the same value in an unknown column of GROUP BY."""
+SPLIT_KEYS_MAX = 512
+"""Keys of the sample by which a scan is divided among nodes."""
 KEPT_MAX = 256
 """Estimates cached with the statistics of a table."""
 
@@ -65,8 +68,12 @@ class LeafEstimate:
     @property
     def width_bytes(self) -> float:
         """Return the average bytes of a gathered row."""
-        known = [self._known(self._names.get(name)) for name in self._leaf.shipped or self._names]
-        return sum(WIDTH_DEFAULT if column is None else column.width_bytes for column in known)
+        return sum(map(self.column_bytes, self._leaf.shipped or self._names))
+
+    def column_bytes(self, name: str) -> float:
+        """Return the average bytes of a column's values, by its DuckDB name."""
+        known = self._known(self._names.get(name))
+        return WIDTH_DEFAULT if known is None else known.width_bytes
 
     def distinct(self, name: str) -> float | None:
         """Return how many distinct values a column, by its DuckDB name, has among the rows that pass; None if unknown."""
@@ -77,9 +84,26 @@ class LeafEstimate:
         """Return how many distinct values a column has in the whole table; None if unknown."""
         return self._selectivity.distinct(self._leaf.table.columns[self._names[name]].column_id) if name in self._names else None
 
-    def sampled(self, name: str) -> pa.Array | None:
-        """Return sampled values of a column, by its DuckDB name, of rows that pass as far as the sample can tell; None without a sample."""
-        return self._selectivity.sampled(name, self._conditions)
+    def common_values(self, name: str) -> list[tuple[Datum, float]]:
+        """Return the most common values of a column, and NULL, each with its share of the table's rows."""
+        known = self._known(self._names.get(name))
+        if known is None or self._statistics is None:
+            return []
+        return [*self._statistics.common_of(rows_of(self._leaf.table).layout.columns[self._names[name]]), (None, known.null_share)]
+
+    def split_keys(self) -> tuple[bytes, ...]:
+        """Return ascending keys, between which lie about equal numbers of the table's rows; none without a sample."""
+        statistics, rows = self._statistics, rows_of(self._leaf.table)
+        if statistics is None or (sample := statistics.sample_rows) is None or self._leaf.group is not None:
+            return ()
+        if rows.prefix not in statistics.split_keys:
+            names = [field_name(column.column_id) for column in rows.key_columns()]
+            keys: list[bytes] = []
+            # The sample cuts long values, which may then be invalid.  It lacks columns that are newer.
+            with suppress(SqlError, KeyError, ValueError):
+                keys = sorted(set(rows.keys_of([sample.column(name).combine_chunks() for name in names])))
+            statistics.split_keys[rows.prefix] = tuple(keys[:: len(keys) // SPLIT_KEYS_MAX + 1])
+        return statistics.split_keys[rows.prefix]
 
     def _known(self, position: int | None) -> ColumnStatistics | None:
         if position is None or self._statistics is None:
@@ -88,8 +112,8 @@ class LeafEstimate:
 
     def _given(self) -> float:
         leaf = self._leaf
-        tail = leaf.tail if leaf.partial is None else leaf.partial.tail
-        if leaf.partial is not None and tail is None:
+        tail = leaf.tail
+        if leaf.partial is not None:
             return self._groups(_names_in(group_keys(leaf.partial.query.group)))
         if tail is None:
             return self.rows

@@ -166,13 +166,6 @@ class Selectivity:
         known = None if self._statistics is None else self._statistics.column(column_id)
         return None if known is None or known.distinct is None else max(known.distinct, 1.0)
 
-    def sampled(self, name: str, conditions: Sequence[Scalar]) -> pa.Array | None:
-        """Return a column's sampled values in the rows that pass some conditions, as far as the sample can tell; None if it lacks them."""
-        if self._sample is None or not self._sample.has(name):
-            return None
-        values, truths = self._sample.column(name), [each.passing for each in map(self._tested, conditions) if each.passing is not None]
-        return values.filter(reduce(pc.and_kleene, truths)) if truths else values
-
     # ---- The sample ----
 
     @cached_property

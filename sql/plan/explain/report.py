@@ -1,5 +1,6 @@
 """Counts from the run of a query, for EXPLAIN ANALYZE."""
 
+from dsdb.sql.plan.runs.strategy import Strategy
 from dsdb.sql.ports.stages import StageReport
 
 
@@ -8,8 +9,10 @@ class QueryReport:
 
     def __init__(self) -> None:
         self.stages: dict[str, StageReport] = {}
-        self.is_local = False
-        """Whether the whole query ran at this node."""
+        self.strategy: Strategy | None = None
+        """The strategy by which the query ran in the end, unless it streamed."""
+        self.broken: list[str] = []
+        """Why graphs of stages broke off before."""
         self.gathered_rows: dict[str, int] = {}
         self.gathered_bytes = 0
         self.bytes_in_files = 0

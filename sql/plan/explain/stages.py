@@ -31,15 +31,14 @@ from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.access.index_paths import IndexPath
-from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
-from dsdb.sql.plan.duckdb_plans.partial import Partitioning
 from dsdb.sql.plan.duckdb_plans.partition_groups import PartitionGroup
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import estimate_leaf, nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import INPUT, gateway_sql, view_sql
-from dsdb.sql.plan.runs.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
+from dsdb.sql.plan.runs.strategy import GatherLeaves, RunGraph, RunLocally, Strategy, StreamLeaf
+from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind
 from dsdb.sql.ports.stages import ColumnCall, FragmentCounts, LeafStage, StageReport
 from dsdb.sql.ports.transactions import StageRunner
 from dsdb.sql.table.table_rows import rows_of
@@ -71,12 +70,8 @@ class StageLines(msgspec.Struct, kw_only=True):
     """Expected rows given; for the gateway, rows gathered."""
     waits: list[str] = []
     """Join keys by which other stages may restrict what it reads."""
-    beside: tuple[str, ...] = ()
-    """Stages whose rows are broadcast to it."""
-    meets: str = ""
-    """The stage that it joins by hash, and the columns."""
-    partitioning: str = ""
-    """How its rows are repartitioned."""
+    inputs: tuple[str, ...] = ()
+    """Of a stage of a graph and of its gateway: the exchanges and scans that it reads, in words."""
     calls: tuple[str, ...] = ()
     """The calls that are computed on whole columns of its scan."""
     index: str | None = None
@@ -129,10 +124,12 @@ async def explain_stages(
     plan = strategy.plan
     if isinstance(strategy, StreamLeaf):
         found = [StageLines(name="gateway", kind="stream", cut=_spelled_cut(strategy))]
+    elif isinstance(strategy, RunGraph):
+        found = _graph_stages(strategy, parameters)
     else:
         found = [StageLines(name="gateway", kind="query", sql=_printed(partial(gateway_sql, plan, parameters)))]
     for place, leaf in enumerate(plan.leaves):
-        spans = _spans(strategy, place)
+        spans = _spans(strategy, place, parameters)
         placement = await runner.placement(spans) if spans else []
         stage = StageLines(
             name=leaf.input_name,
@@ -158,6 +155,8 @@ async def explain_stages(
                 stage.calls = _spelled_calls(strategy.calls.get(leaf.input_name, ()))
                 stage.nodes = [(runner.node_id, sum(ranges for _, ranges in placement))]
                 rows_given, stage.is_filtered_later = estimate.rows_given, bool(leaf.filters)
+            case RunGraph():
+                stage.kind, rows_given = "table", estimate.rows_given
             case GatherLeaves():
                 _add_query(stage, leaf, strategy.stages[leaf.input_name])
                 _add_inputs(stage, leaf, strategy)
@@ -166,7 +165,7 @@ async def explain_stages(
         if estimate.is_known:
             stage.estimated_read, stage.estimated_given = round(rows_read), round(min(rows_given, estimate.rows))
         found.append(stage)
-    if plan.gateway is not None and plan.leaves and all(stage.estimated_given is not None for stage in found[1:]):
+    if isinstance(strategy, RunLocally | GatherLeaves) and plan.leaves and all(stage.estimated_given is not None for stage in found[1:]):
         found[0].estimated_given = sum(stage.estimated_given or 0 for stage in found[1:])
     return found + _other_inputs(plan)
 
@@ -189,13 +188,15 @@ def _other_inputs(plan: SelectPlan) -> list[StageLines]:
     return found
 
 
-def _spans(strategy: Strategy, place: int) -> tuple[Span, ...]:
+def _spans(strategy: Strategy, place: int, parameters: Sequence[Datum]) -> tuple[Span, ...]:
     """Return what a leaf reads, by its place in the plan."""
     match strategy:
         case StreamLeaf():
             return strategy.stage.scan.spans
         case RunLocally():
             return strategy.scans[place].spans
+        case RunGraph():
+            return strategy.plan.leaves[place].spans(parameters)
         case GatherLeaves():
             return strategy.stages[strategy.plan.leaves[place].input_name].scan.spans
 
@@ -222,19 +223,32 @@ def _add_inputs(stage: StageLines, leaf: LeafPlan, strategy: GatherLeaves) -> No
     if leaf.partial is None and leaf.tail is None:
         edges = [edge for edge in strategy.plan.edges if edge.target == leaf.input_name]
         stage.waits = [f"{edge.target_column} in {edge.source}.{edge.source_column}" for edge in edges]
-    if leaf.partial is not None:
-        met = leaf.partial.hash_join
-        stage.beside = tuple(name for name in leaf.partial.broadcast if met is None or name != met.source)
-        stage.meets = "" if met is None else _spelled_edge(met)
-        stage.partitioning = "" if leaf.partial.partitioning is None else _spelled_partitioning(leaf.partial.partitioning)
 
 
-def _spelled_edge(edge: KeyEdge) -> str:
-    return f"{edge.source}, part by part, by the hash of {edge.target_column} and {edge.source_column}"
+def _graph_stages(strategy: RunGraph, parameters: Sequence[Datum]) -> list[StageLines]:
+    """Return the gateway's query and the stages of a graph, each before those that it reads."""
+    sql = _printed(partial(gateway_sql, strategy.printed, parameters))
+    found = [StageLines(name="gateway", kind="query", sql=sql, inputs=tuple(map(_spelled_exchange, strategy.graph.results)))]
+    for stage in reversed(strategy.graph.stages):
+        scans = [f"{scan.name}: {'a part' if scan.is_divided else 'all'} of {scan.leaf}" for scan in stage.scans]
+        inputs = (*scans, *map(_spelled_exchange, stage.exchanges))
+        waits = [f"{edge.target}.{edge.target_column} in {edge.source}.{edge.source_column}" for edge in stage.edges]
+        found.append(
+            StageLines(name=stage.name, kind="stage", sql=stage.sql, inputs=inputs, waits=waits, estimated_given=round(stage.rows))
+        )
+    return found
 
 
-def _spelled_partitioning(partitioning: Partitioning) -> str:
-    return f"between values of {partitioning.columns[0]}" if partitioning.is_sorted else f"by the hash of {partitioning.columns[0]}"
+def _spelled_exchange(exchange: Exchange) -> str:
+    match exchange.kind:
+        case ExchangeKind.ALL:
+            return f"{exchange.name}: all rows of {exchange.source}"
+        case ExchangeKind.LOCAL:
+            return f"{exchange.name}: the rows of {exchange.source} on the same node"
+        case ExchangeKind.HASH:
+            return f"{exchange.name}: {exchange.source}, repartitioned by the hash of {exchange.keys}"
+        case ExchangeKind.ORDER:
+            return f"{exchange.name}: {exchange.source}, repartitioned in the order of {exchange.order and exchange.order.name}"
 
 
 def add_counts(stages: Sequence[StageLines], rows: int, seconds: float, report: QueryReport) -> None:
@@ -267,6 +281,7 @@ def _gateway_counts(stage: StageLines, rows: int, seconds: float, report: QueryR
     gathered = f"; {counted(sum(report.gathered_rows.values()), 'row')}, {counted(report.gathered_bytes, 'byte')} gathered"
     in_files = f", {report.bytes_in_files} of them in files as they did not fit into memory" if report.bytes_in_files else ""
     done = f"{counted(rows, 'row')} in {_milliseconds(seconds)}{duckdb}"
+    stage.actual += [f"it ran again, as its stages broke off: {reason}" for reason in report.broken]
     stage.actual.append(f"actual: {done}{gathered if stage.kind == 'query' else ''}{in_files}")
 
 
@@ -278,15 +293,17 @@ def text_lines(stages: Sequence[StageLines]) -> list[str]:
             case "stream":
                 lines.append(f"gateway: rows as they come{stage.cut}")
             case "query":
-                lines += ["gateway", f"  {stage.sql}"]
+                lines += ["gateway", f"  {stage.sql}", *[f"  reads {each}" for each in stage.inputs]]
+            case "stage":
+                lines += [f"{stage.name}: stage", f"  {stage.sql}", *[f"  reads {each}" for each in stage.inputs]]
+                lines += [f"  perhaps only: {', '.join(stage.waits)}"] if stage.waits else []
+            case "table":
+                lines += [f"{stage.name}: table {stage.table}", f"  keys: {stage.keys}"]
             case "leaf":
                 places = ", ".join(f"node {node_id} ({counted(ranges, 'range')})" for node_id, ranges in stage.nodes or ())
                 lines.append(f"{stage.name}: leaf over {stage.table} on {places or 'no node: no key can match'}")
                 lines += [f"  keys: {stage.keys}", f"  {stage.sql}{stage.cut}"]
                 lines += [f"  perhaps only: {', '.join(stage.waits)}"] if stage.waits else []
-                lines += [f"  joins there: {', '.join(stage.beside)}"] if stage.beside else []
-                lines += [f"  meets {stage.meets}"] if stage.meets else []
-                lines += [f"  over parts, cut {stage.partitioning}"] if stage.partitioning else []
             case "scan":
                 places = ", ".join(f"node {node_id} ({counted(ranges, 'range')})" for node_id, ranges in stage.nodes or () if ranges)
                 lines.append(f"{stage.name}: scan of {stage.table} here, {places or 'of nothing: no key can match'}")
@@ -307,6 +324,8 @@ def text_lines(stages: Sequence[StageLines]) -> list[str]:
         lines += [f"  not by index {name}: {reason}" for name, reason in stage.unused]
         if stage.estimated_read is not None:
             lines.append(f"  estimated: {counted(stage.estimated_read, 'row')} read, {stage.estimated_given} given")
+        elif stage.estimated_given is not None and stage.kind == "stage":
+            lines.append(f"  estimated: {counted(stage.estimated_given, 'row')} given")
         elif stage.estimated_given is not None:
             lines.append(f"  estimated: at most {counted(stage.estimated_given, 'row')} gathered")
         lines += [f"  {line}" for line in stage.actual]
@@ -327,8 +346,7 @@ def stage_document(stage: StageLines) -> dict[str, Any]:
         "estimated_rows_given": stage.estimated_given,
         "index": stage.index,
         "unused_indexes": dict(stage.unused) or None,
-        "meets": stage.meets or None,
-        "cut": stage.partitioning or None,
+        "reads": list(stage.inputs) or None,
         "perhaps_only": stage.waits or None,
         "actual": [{"node": node_id} | _fields(counts) for node_id, counts in stage.counts.items()] or stage.actual or None,
     }

@@ -48,10 +48,7 @@ def hoist_in_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: St
     if leaf.outputs is not None:
         changed = replace(changed, outputs=tuple([Output(name, hoister.rewrite(value)) for name, value in leaf.outputs]))
     if leaf.partial is not None:
-        partial = replace(
-            leaf.partial, query=with_scalars_rewritten(leaf.partial.query, hoister.replaced), tail=hoister.rewrite_tail(leaf.partial.tail)
-        )
-        changed = replace(changed, partial=partial)
+        changed = replace(changed, partial=replace(leaf.partial, query=with_scalars_rewritten(leaf.partial.query, hoister.replaced)))
     changed = replace(changed, tail=hoister.rewrite_tail(leaf.tail))
     return (changed, tuple(hoister.calls.values())) if hoister.calls else (leaf, ())
 

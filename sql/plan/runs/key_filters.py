@@ -43,7 +43,8 @@ class KeyFilter:
     """The keys of one column."""
 
     def __init__(self, keys: pa.ChunkedArray) -> None:
-        numbers = _numbers(keys.drop_null())
+        self.numbers = numbers = _numbers(keys.drop_null())
+        """The keys as integers, in any order and perhaps repeated."""
         size = min(max(1 << (len(numbers) * FLAGS_PER_KEY).bit_length(), FLAGS_MIN), FLAGS_MAX)
         exact = 1 << (int(numbers.max()) - int(numbers.min())).bit_length() if len(numbers) else 1
         self._flags = np.zeros(max(exact, FLAGS_MIN) if exact <= min(size * EXACT_TIMES, FLAGS_MAX) else size, np.bool_)

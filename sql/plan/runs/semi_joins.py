@@ -16,11 +16,10 @@ from collections.abc import Mapping, Sequence
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf, matching_share
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
-from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.ports.stages import KeyEdge, LeafStage
 from dsdb.sql.ports.transactions import StageRunner
 from dsdb.storage.datum import Datum
 
@@ -66,14 +65,14 @@ def plan_semi_joins(plan: SelectPlan, known: Mapping[str, LeafEstimate]) -> dict
             continue
         for edge in plan.edges:
             if edge.source == name and edge.target in left and leaves[edge.target].tail is None and leaves[edge.target].partial is None:
-                share = _matching(edge, known, expected[name])
+                share = key_share(edge, known, expected[name])
                 if share <= NARROWED_SHARE:
                     waits.setdefault(edge.target, []).append(edge)
                     expected[edge.target] = min(expected[edge.target], known[edge.target].rows * share)
     return waits
 
 
-def _matching(edge: KeyEdge, known: Mapping[str, LeafEstimate], source_rows: float) -> float:
+def key_share(edge: KeyEdge, known: Mapping[str, LeafEstimate], source_rows: float) -> float:
     """Return the share of a target's rows whose keys are among a source's."""
     source, target = known[edge.source], known[edge.target]
     keys, all_keys = source.distinct(edge.source_column), target.distinct_total(edge.target_column)

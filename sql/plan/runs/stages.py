@@ -12,7 +12,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 
-import msgspec
 import pyarrow as pa
 
 from dsdb.sql.duckdb.evaluation_order import in_written_order
@@ -24,11 +23,11 @@ from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.relational import DuckdbRows, Output, Query, Relational, Select, TableInput
 from dsdb.sql.ir.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
 from dsdb.sql.ir.scalars import ChosenParameter, ColumnRef, Constant, Parameter, Scalar, conjunction, duckdb_text, with_sorted_values
-from dsdb.sql.plan.duckdb_plans.partial import LeafTail, PartialQuery
+from dsdb.sql.plan.duckdb_plans.partial import LeafTail
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_leaf
-from dsdb.sql.ports.stages import ExchangeStage, LeafStage, PartitionedLeaf, SideTable, TableScan
+from dsdb.sql.ports.stages import LeafStage, SideTable, TableScan
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.table.table_rows import rows_of
@@ -40,7 +39,6 @@ INPUT = "input"
 VIEW, GATEWAY, LOCAL = "view", "gateway", "local"
 """Keys of the texts that a plan caches."""
 NO_KEYS: Mapping[str, pa.Array] = {}
-NO_TABLES: Mapping[str, pa.Table] = {}
 
 
 def leaf_stage(
@@ -49,15 +47,13 @@ def leaf_stage(
     *,
     limit: int | None = None,
     keys: Mapping[str, pa.Array] = NO_KEYS,
-    beside: Mapping[str, pa.Table] = NO_TABLES,
     ordered: bool = False,
     statistics_of: StatisticsOf | None = None,
 ) -> LeafStage:
     """Return the stage of a leaf for these parameters.
 
-    limit: rows of its result that suffice; keys: for a semi-join, the values that columns must have, by DuckDB name; beside: rows of the
-    leaves that it joins; ordered: the rows must come in key order; statistics_of: if given, the scan may compute calls of the query
-    (`hoisted_calls`).
+    limit: rows of its result that suffice; keys: for a semi-join, the values that columns must have, by DuckDB name; ordered: the rows
+    must come in key order; statistics_of: if given, the scan may compute calls of the query (`hoisted_calls`).
 
     Raises SqlErrors about a parameter's value.
     """
@@ -69,7 +65,7 @@ def leaf_stage(
         sql, limit = f"{sql} LIMIT {limit}", None
     is_partial = leaf.partial is not None or (leaf.tail is not None and leaf.tail.first is not None)
     scan = leaf_scan(leaf, parameters, limit=limit)
-    tables = {_keys_name(column_name): pa.table({"k": values}) for column_name, values in keys.items()} | dict(beside) | large_values
+    tables = {_keys_name(column_name): pa.table({"k": values}) for column_name, values in keys.items()} | large_values
     sides = tuple(SideTable(name, streamed(table)) for name, table in tables.items())
     return LeafStage(scan=scan, sql=sql, is_partial=is_partial, beside=sides, ordered=ordered, functions=functions_in(sql), calls=calls)
 
@@ -139,50 +135,13 @@ def _leaf_sql(leaf: LeafPlan, parameters: Sequence[Datum], scan: str, more: Sequ
     conditions = more if where is None else [DUCKDB.condition(in_written_order(substitute_parameters(where, parameters))), *more]
     rows = f"{scan} WHERE {' AND '.join(conditions)}" if conditions else scan
     if leaf.partial is not None:
-        return _partial_sql(leaf.partial, parameters, {leaf.input_name: f"SELECT * FROM {rows}"})
+        return query_sql(leaf.partial.query, parameters, {leaf.input_name: f"SELECT * FROM {rows}"})
     outputs = [
         f"{value.name if isinstance(value, ColumnRef) else _typed(substitute_parameters(value, parameters))} AS {name}"
         for name, value in leaf.outputs or ()
     ]
     distinct = "DISTINCT " if leaf.tail is not None and leaf.tail.is_distinct else ""
     return f"SELECT {distinct}{', '.join(outputs or leaf.shipped)} FROM {rows}{_tail_sql(leaf.tail, parameters)}"
-
-
-def repartition_stage(leaf: LeafPlan, parameters: Sequence[Datum]) -> ExchangeStage:
-    """Return the stage that repartitions a leaf's rows and runs its query over each part.  Raises SqlErrors about a value."""
-    assert leaf.partial is not None
-    assert leaf.partial.partitioning is not None
-    partitioning, rows = leaf.partial.partitioning, msgspec.structs.replace(leaf, partial=None, texts={})
-    stage, schema = leaf_stage(rows, parameters), leaf_schema(rows)
-    own = PartitionedLeaf(leaf.input_name, stage, partitioning.columns[0], schema, keeps_null=True, order=partitioning.order)
-    return _exchange_of((own,), leaf.partial, parameters, NO_TABLES)
-
-
-def exchange_stage(
-    leaf: LeafPlan, other: LeafPlan, stage: LeafStage, parameters: Sequence[Datum], beside: Mapping[str, pa.Table]
-) -> ExchangeStage:
-    """Return the stage in which the rows of a leaf that joins others meet those of one of them.
-
-    other: that one; stage: what gives its rows; beside: what the rest of them gave.  Raises SqlErrors about a parameter's value.
-    """
-    assert leaf.partial is not None
-    assert leaf.partial.hash_join is not None
-    edge, rows = leaf.partial.hash_join, msgspec.structs.replace(leaf, partial=None, texts={})
-    own = PartitionedLeaf(leaf.input_name, leaf_stage(rows, parameters), edge.target_column, leaf_schema(rows))
-    theirs = PartitionedLeaf(other.input_name, stage, edge.source_column, leaf_schema(other))
-    return _exchange_of((own, theirs), leaf.partial, parameters, beside)
-
-
-def _exchange_of(
-    leaves: tuple[PartitionedLeaf, ...], partial: PartialQuery, parameters: Sequence[Datum], beside: Mapping[str, pa.Table]
-) -> ExchangeStage:
-    with large_values_as_tables() as large_values:
-        sql = _partial_sql(partial, parameters, {})
-    return ExchangeStage(leaves, sql, tuple(SideTable(name, streamed(table)) for name, table in {**beside, **large_values}.items()))
-
-
-def _partial_sql(partial: PartialQuery, parameters: Sequence[Datum], inputs: Mapping[str, str]) -> str:
-    return _query_sql(partial.query, parameters, inputs) + _tail_sql(partial.tail, parameters)
 
 
 def _tail_sql(tail: LeafTail | None, parameters: Sequence[Datum]) -> str:
@@ -203,7 +162,7 @@ def gateway_sql(plan: SelectPlan, parameters: Sequence[Datum], *, encoded: Colle
     if kept is not None:
         return kept
     with decimals.in_64_bits() if is_narrow else nullcontext():
-        text = _query_sql(plan.gateway, parameters, {}, encoded)
+        text = query_sql(plan.gateway, parameters, {}, encoded)
     if not _has_parameters([plan.gateway]):
         plan.texts[name] = text
     return text
@@ -232,13 +191,13 @@ def local_sql(
         return kept
     views = {leaf.input_name: view_sql(leaf, parameters, selected=selected if leaf.input_name in partly else None) for leaf in plan.leaves}
     with decimals.in_64_bits() if is_narrow else nullcontext():
-        text = _query_sql(plan.gateway, parameters, views, encoded)
+        text = query_sql(plan.gateway, parameters, views, encoded)
     if not _has_parameters([plan.gateway, *(condition for leaf in plan.leaves for condition in leaf.filters)]):
         plan.texts[name] = text
     return text
 
 
-def _query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, str], encoded: Collection[int] = ()) -> str:
+def query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, str], encoded: Collection[int] = ()) -> str:
     """Print a query with its outputs in their types.  inputs: queries in place of some tables.  encoded: as of `local_sql`."""
 
     def counted(count: Scalar | None, clause: str) -> Scalar | None:

@@ -1,42 +1,59 @@
 """Decides how a query runs.  Execution obeys the strategy, and EXPLAIN prints it; neither decides anything again.
 
+The first that fits:
+
     StreamLeaf     the query asks one table for its rows: the batches of the only leaf are the result
-    RunLocally     this node has a replica of every row: it scans the tables, and DuckDB runs the whole query
-    GatherLeaves   leaves run on the nodes that lead their ranges; the gateway's query runs over what they give
-
-Of a query that is gathered, the first that fits:
-
-    one table with many rows has windows or a sort    repartition its rows                      (`distributed_joins`)
-    one table has most of the rows                    broadcast join: send it the others        (`distributed_joins`)
-    two tables have most of the rows                  repartition both by the join's columns    (`distributed_joins`)
-    else                                              leaves filter and aggregate, the gateway joins
+    RunGraph       the query is large, and other machines can help: its stages run on all nodes (`dsdb.sql.plan.exchanges`)
+    RunLocally     this node has a replica of every row, and room for them: it scans the tables, and DuckDB runs the whole query
+    RunGraph       the query is too large to gather its tables
+    GatherLeaves   leaves filter and aggregate on the nodes that lead their ranges; the gateway's query runs over what they give
 
 The choice depends on the values of parameters and on statistics, so it is made for each run.  A strategy can fail, as it rests on
-estimates: `fallback` then gives the next one.
+estimates and on where replicas are.  `GatherLeaves` cannot: it follows ranges that move, and works with nodes of older versions.
 
 Not here: queries over few rows, and the choice between lookups and scans (`tree`).
 """
 
+import enum
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
+from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf, nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
-from dsdb.sql.plan.runs.distributed_joins import plan_distributed
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_query
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst, plan_keys_first
 from dsdb.sql.plan.runs.semi_joins import estimates, plan_semi_joins
 from dsdb.sql.plan.runs.stages import leaf_scan, leaf_stage, row_count
-from dsdb.sql.ports.stages import ColumnCall, LeafStage, TableScan
+from dsdb.sql.ports.stage_graph import StageGraph, Workers
+from dsdb.sql.ports.stages import ColumnCall, KeyEdge, LeafStage, TableScan
 from dsdb.sql.ports.transactions import StageRunner
-from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
+from dsdb.sql.resources.worker_thread import run_in_thread, run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    from dsdb.sql.plan.exchanges.builder import Thresholds
+    from dsdb.sql.plan.exchanges.printing import GraphRequest, plan_graph
 
 LOCAL_SPANS_MAX = 16
 """More spans of one table, of keys that were listed, are read where they are led: a local scan asks the leaseholder for each."""
+LARGE_ROWS_MIN = 1_000_000
+"""One node reads and joins fewer rows in about the time that the tasks of a graph take to start."""
+GATHERED_ROWS_MAX = 50_000
+"""Gathering the tables of a query costs less than a graph, if none of them has more rows."""
+GATHERED_SHARE_MAX = 0.5
+"""A graph gains nothing over local replicas if one node gets more than this share of the rows in the end."""
+
+
+class Distribute(enum.StrEnum):
+    """The values of the setting `distribute`."""
+
+    AUTO = "auto"
+    ALWAYS = "always"
+    NEVER = "never"
 
 
 class StreamLeaf(msgspec.Struct, frozen=True, kw_only=True, tag="stream"):
@@ -57,6 +74,18 @@ class RunLocally(msgspec.Struct, frozen=True, kw_only=True, tag="local"):
     printed: SelectPlan
     """The plan whose query runs.  It reads the results of `calls` from the scans (`hoisted_calls`)."""
     calls: Mapping[str, tuple[ColumnCall, ...]]
+    table_rows: Mapping[str, int]
+    """The most rows that each leaf is expected to read."""
+
+
+class RunGraph(msgspec.Struct, frozen=True, kw_only=True, tag="graph"):
+    """Run a graph of stages on some nodes, and the gateway's query over its results."""
+
+    plan: SelectPlan
+    graph: StageGraph
+    workers: Workers
+    printed: SelectPlan
+    """The plan whose query runs.  It has no leaves."""
 
 
 class GatherLeaves(msgspec.Struct, frozen=True, kw_only=True, tag="gather"):
@@ -71,72 +100,94 @@ class GatherLeaves(msgspec.Struct, frozen=True, kw_only=True, tag="gather"):
     """Leaves that wait for the keys of others, and read only rows that join with them."""
 
 
-Strategy: TypeAlias = StreamLeaf | RunLocally | GatherLeaves
+Strategy: TypeAlias = StreamLeaf | RunLocally | RunGraph | GatherLeaves
 
 
-class BroadcastTooLargeError(Exception):
-    """The rows that a leaf, the driver, is to join are more than was expected, and too many to be sent."""
+class Strategist(msgspec.Struct, frozen=True):
+    """Chooses the strategies for one run.  Its methods raise SqlErrors about the values of parameters, and PortError."""
 
-    def __init__(self, driver: str) -> None:
-        super().__init__(driver)
-        self.driver = driver
+    parameters: Sequence[Datum]
+    runner: StageRunner
+    statistics_of: StatisticsOf = nothing_known
+    memory_bytes: int = 1 << 30
+    """Of a node, for queries."""
+    distribute: Distribute = Distribute.AUTO
 
+    async def choose(self, query: SelectPlan) -> Strategy:
+        """Decide how a query runs."""
+        if query.gateway is None:
+            return await run_in_thread_if_heavy(self._stream, query)
+        plan = query.plain or query
+        scans = await self._scans(plan)
+        table_rows = self._table_rows(plan, scans)
+        is_local = all(len(scan.spans) <= LOCAL_SPANS_MAX for scan in scans) and await self.runner.has_local_replicas(scans)
+        has_help = self.runner.machines() > 1
+        may_gain = not is_local or self.distribute is Distribute.ALWAYS or (has_help and sum(table_rows.values()) >= LARGE_ROWS_MIN)
+        if may_gain and (graph := await self.graph(query, is_local=is_local)) is not None:
+            return graph
+        if not is_local:
+            return await self.gather(query)
+        printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, self.parameters, self.statistics_of)
+        return RunLocally(plan=plan, scans=scans, printed=printed, calls=calls, table_rows=table_rows)
 
-async def choose_strategy(query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> Strategy:
-    """Decide how a query runs with these parameters.  Raises SqlErrors about their values, PortError."""
-    if query.gateway is None:
-        return await run_in_thread_if_heavy(_stream, query, parameters, runner, statistics_of)
-    return await _run_locally(query, parameters, runner, statistics_of) or await _distribute(query, parameters, runner, statistics_of)
+    async def graph(self, query: SelectPlan, *, is_local: bool = False, is_narrow: bool = True) -> RunGraph | None:
+        """Plan a graph of stages; None if it is not worth it, or cannot run.  is_local: the query could run locally instead."""
+        plan, is_forced = query.plain or query, self.distribute is Distribute.ALWAYS
+        scans = await self._scans(plan)
+        if self.distribute is Distribute.NEVER or not scans:
+            return None
+        if not is_forced and max(self._table_rows(plan, scans).values()) <= GATHERED_ROWS_MAX:
+            return None
+        known = await run_in_thread_if_heavy(self._estimates, plan, scans)
+        read = [each.rows_read for each in known.values()]
+        is_large = sum(read) >= LARGE_ROWS_MIN or (not is_local and query.plain is None and max(read) > GATHERED_ROWS_MAX)
+        workers = (
+            await self.runner.workers({leaf.input_name: scan for leaf, scan in zip(plan.leaves, scans)}) if is_large or is_forced else None
+        )
+        if workers is None or (is_local and len(workers.nodes) == 1 and not is_forced):
+            return None
+        listed = {leaf.input_name for leaf, scan in zip(plan.leaves, scans) if len(scan.spans) > LOCAL_SPANS_MAX}
+        workers = workers._replace(replicated=workers.replicated - listed)
+        printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, self.parameters, self.statistics_of)
+        least = Thresholds(0, 0) if is_forced else Thresholds()
+        planned = await run_in_thread(
+            plan_graph, GraphRequest(printed, calls, self.parameters, known, workers, self.memory_bytes, least, is_narrow)
+        )
+        if planned is None or (is_local and not is_forced and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read)):
+            return None
+        printed = msgspec.structs.replace(plan, gateway=planned.gateway, leaves=(), edges=(), texts={})
+        return RunGraph(plan=plan, graph=planned.graph, workers=workers, printed=printed)
 
+    async def gather(self, query: SelectPlan) -> GatherLeaves:
+        """Plan leaves that run where their ranges are led."""
+        return await run_in_thread_if_heavy(self._gather, query)
 
-async def fallback(
-    failed: Strategy,
-    error: Exception | None,
-    query: SelectPlan,
-    parameters: Sequence[Datum],
-    runner: StageRunner,
-    statistics_of: StatisticsOf,
-) -> GatherLeaves:
-    """Return what to try next.  error: why a distributed join broke off; None: the rows do not fit into this node's memory."""
-    if isinstance(failed, RunLocally):
-        return await _distribute(query, parameters, runner, statistics_of)
-    if isinstance(error, BroadcastTooLargeError):
-        driven = (query.plain or query).broadcasts
-        assert driven is not None, "only a driven leaf joins others"
-        driven.refuse(error.driver)
-    return await run_in_thread_if_heavy(_gather, query, parameters, runner, statistics_of)
+    def _gather(self, plan: SelectPlan) -> GatherLeaves:
+        stages = {leaf.input_name: leaf_stage(leaf, self.parameters, statistics_of=self.statistics_of) for leaf in plan.leaves}
+        known = estimates(plan, self.parameters, stages, self.runner, self.statistics_of)
+        return GatherLeaves(plan=plan, stages=stages, semi_joins=plan_semi_joins(plan, known))
 
+    def _stream(self, query: SelectPlan) -> StreamLeaf:
+        parameters, [leaf] = self.parameters, query.leaves
+        limit, offset = row_count(query.limit, parameters, "LIMIT"), row_count(query.offset, parameters, "OFFSET")
+        enough = None if limit is None else limit + (offset or 0)
+        stage = leaf_stage(leaf, parameters, limit=enough, ordered=query.in_key_order, statistics_of=self.statistics_of)
+        keys_first = plan_keys_first(leaf, parameters, self.statistics_of) if limit is None and stage.scan.spans else None
+        return StreamLeaf(plan=query, stage=stage, limit=limit, offset=offset, keys_first=keys_first)
 
-def _stream(query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> StreamLeaf:
-    limit, offset = row_count(query.limit, parameters, "LIMIT"), row_count(query.offset, parameters, "OFFSET")
-    [leaf] = query.leaves
-    enough = None if limit is None else limit + (offset or 0)
-    stage = leaf_stage(leaf, parameters, limit=enough, ordered=query.in_key_order, statistics_of=statistics_of)
-    keys_first = plan_keys_first(leaf, parameters, statistics_of) if limit is None and stage.scan.spans else None
-    return StreamLeaf(plan=query, stage=stage, limit=limit, offset=offset, keys_first=keys_first)
+    async def _scans(self, plan: SelectPlan) -> tuple[TableScan, ...]:
+        return tuple([await run_in_thread_if_heavy(leaf_scan, leaf, self.parameters) for leaf in plan.leaves])
 
+    def _table_rows(self, plan: SelectPlan, scans: Sequence[TableScan]) -> dict[str, int]:
+        """Return an upper bound of the rows of each leaf, as far as anything has counted them.  It costs far less than an estimate."""
+        found = {}
+        for leaf, scan in zip(plan.leaves, scans):
+            statistics, tables = self.statistics_of(leaf.table), 1 if leaf.group is None else len(leaf.group.ids)
+            found[leaf.input_name] = self.runner.seen_rows(scan.spans) or (0 if statistics is None else statistics.rows * tables)
+        return found
 
-async def _run_locally(
-    query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf
-) -> RunLocally | None:
-    are_all_partial = all(leaf.partial is not None or leaf.tail is not None for leaf in query.leaves)
-    if are_all_partial and runner.machines() > 1:
-        # Each machine then does its part with its own processors.
-        return None
-    plan = query.plain or query
-    scans = tuple([await run_in_thread_if_heavy(leaf_scan, leaf, parameters) for leaf in plan.leaves])
-    if any(len(scan.spans) > LOCAL_SPANS_MAX for scan in scans) or not await runner.has_local_replicas(scans):
-        return None
-    printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, parameters, statistics_of)
-    return RunLocally(plan=plan, scans=scans, printed=printed, calls=calls)
-
-
-async def _distribute(query: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> GatherLeaves:
-    plan = await run_in_thread_if_heavy(plan_distributed, query, parameters, runner, statistics_of)
-    return await run_in_thread_if_heavy(_gather, plan, parameters, runner, statistics_of)
-
-
-def _gather(plan: SelectPlan, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf) -> GatherLeaves:
-    stages = {leaf.input_name: leaf_stage(leaf, parameters, statistics_of=statistics_of) for leaf in plan.leaves}
-    known = estimates(plan, parameters, stages, runner, statistics_of)
-    return GatherLeaves(plan=plan, stages=stages, semi_joins=plan_semi_joins(plan, known))
+    def _estimates(self, plan: SelectPlan, scans: Sequence[TableScan]) -> dict[str, LeafEstimate]:
+        return {
+            leaf.input_name: estimate_leaf(leaf, self.parameters, self.statistics_of(leaf.table), self.runner.seen_rows(scan.spans))
+            for leaf, scan in zip(plan.leaves, scans)
+        }

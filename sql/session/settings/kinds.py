@@ -249,6 +249,12 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "default_transaction_read_only": _bool("off", "Whether new transactions are READ ONLY."),
     "dialect": Setting("postgresql", "duckdb: read the client's queries as DuckDB does.", "enum", words=("postgresql", "duckdb")),
+    "distribute": Setting(
+        "auto",
+        "always or never: run queries in DuckDB as stages on all nodes, whatever their size.",
+        "enum",
+        words=("auto", "always", "never"),
+    ),
     "enable_indexscan": _bool("on", "off: vector indexes are not used, so searches are exact. Other indexes still are."),
     "escape_string_warning": _bool("on", "Without effect: dsdb does not warn of backslashes."),
     "executor": Setting("auto", "rows or engine: use this executor wherever possible.", "enum", words=("auto", "rows", "engine")),

@@ -20,6 +20,7 @@ Not here: the format of chunks (`chunk`, `key_run`), and reading them (`block`).
 
 import struct
 import zlib
+from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any, NamedTuple, TypeAlias
@@ -303,6 +304,8 @@ class Bounds(msgspec.Struct, frozen=True, kw_only=True):
     low: Datum = None
     """None: no bound."""
     high: Datum = None
+    values: Sequence[int] | None = None
+    """Of integers or dates, ascending: the reader wants only these."""
 
 
 def zone_of(column: LayoutColumn, slot: int, array: pa.Array, *, is_dictionary: bool, distinct: pa.Array | None = None) -> Zone:
@@ -362,7 +365,7 @@ def may_match(entry: BlockEntry, bounds: Sequence[Bounds]) -> bool:
 
     A column excludes no block if some of its layouts lack the column, and so use its default, or have another type.
     """
-    return all(_may_have(_extent(entry, bound.column_id), _wanted(bound.low), _wanted(bound.high)) for bound in bounds)
+    return all(_may_have(_extent(entry, bound.column_id), _wanted(bound.low), _wanted(bound.high), bound.values) for bound in bounds)
 
 
 class _Extent(NamedTuple):
@@ -382,8 +385,10 @@ def _extent(entry: BlockEntry, column_id: int) -> _Extent:
     return _Extent(_comparable(zone.column, zone.least), _comparable(zone.column, zone.most), zone.null_count == entry.rows)
 
 
-def _may_have(extent: _Extent, low: Any, high: Any) -> bool:
+def _may_have(extent: _Extent, low: Any, high: Any, values: Sequence[int] | None) -> bool:
     least, most, is_null = extent
+    if values is not None and least is not None and most is not None and bisect_left(values, least) == bisect_right(values, most):
+        return False
     is_below = low is not None and most is not None and most < low
     return not (is_null or is_below or (high is not None and least is not None and high < least))
 
@@ -404,5 +409,5 @@ class Extents:
             if found is None:
                 found = self._found[bound.column_id] = [_extent(entry, bound.column_id) for entry in self.entries]
             low, high = _wanted(bound.low), _wanted(bound.high)
-            places.update(at for at, extent in enumerate(found) if not _may_have(extent, low, high))
+            places.update(at for at, extent in enumerate(found) if not _may_have(extent, low, high, bound.values))
         return places
