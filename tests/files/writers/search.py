@@ -179,8 +179,6 @@ def _is_right(found: Any, wanted: Any, name: str, case: Case, warnings: str) -> 
             return case.loses_nulls() and found == case.options.get("na_rep", "")
         with contextlib.suppress(InvalidOperation):
             found = Decimal(found) if Decimal(found).is_finite() else str(Decimal(found))
-    if type(wanted) is int and float(wanted) == wanted and _is_same(found, Decimal(repr(float(wanted)))):
-        return True  # a double holds this integer exactly, and JSON has its shortest text
     return _is_same(found, wanted) or (case.is_text and _is_same(found, _rounded(wanted)))
 
 
@@ -217,6 +215,8 @@ def _is_same(found: Any, wanted: Any) -> bool:
 def _is_same_number(found: Any, wanted: float | Decimal) -> bool:
     if not math.isfinite(wanted):
         return bool(found == str(Decimal(wanted)))
+    if type(wanted) is int and float(wanted) == wanted and found == Decimal(repr(float(wanted))):
+        return True  # a double holds this integer exactly, and JSON has its shortest text
     return isinstance(found, int | Decimal) and (float(found) == wanted if isinstance(wanted, float) else found == wanted)
 
 
