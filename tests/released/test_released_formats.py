@@ -30,11 +30,14 @@ from tests.sql.conformance import LocalDatabase
 
 HERE = Path(__file__).parent
 VERSIONS = [HERE / release / "formats.json" for release in RELEASES]
-RENAMED = {"CutOrder": "PartitionOrder", "Scattered": "ScatterResult", "Settled": "PushResult"}
+RENAMED = {"Scattered": "ScatterResult", "Settled": "PushResult"}
 RENAMED |= {"Fence": "SchemaBarrier", "Guessed": "ReadDigests", "GuessedScan": "ScanDigest"}
 """Structs that have another name today.  Only those without a tag can be renamed."""
 REMOVED = {"UnpackBlocksRequest"}
 """Requests that only nodes before the last release send."""
+REPARTITION = {"Cut", "CutOrder", "PartitionOrder", "PartRequest", "PartJoinRequest", "JoinInput", "JoinedHeader"}
+REPARTITION_METHODS = {"part", "join_parts"}
+"""The repartition of 0.6.  A node of this version refuses the `Cut` with which it begins, so it gets none of the other messages."""
 
 
 @pytest.fixture(scope="module")
@@ -57,13 +60,13 @@ def types_in(text: str) -> list[str]:
 @pytest.mark.parametrize("version", VERSIONS, ids=name_of)
 def test_structs_only_get_optional_fields_at_their_end(version: Path, present: Any) -> None:
     for name, old in json.loads(version.read_text())["structs"].items():
-        if name in REMOVED:
+        if name in REMOVED | REPARTITION:
             continue
         new = present["structs"][RENAMED.get(name, name)]
         assert (new["tag"], new["is_array"]) == (old["tag"], old["is_array"]), name
         known = list(new["fields"].items())
         for (field, kind), (present_field, present_kind) in zip(old["fields"].items(), known):
-            assert set(types_in(kind)) <= set(types_in(present_kind)), f"{name}.{field}"
+            assert present_kind == "any?" or set(types_in(kind)) <= set(types_in(present_kind)), f"{name}.{field}"
             assert old["is_array"] or field == present_field, f"{name}.{field}"
         assert len(known) >= len(old["fields"]), name
         assert all(kind.endswith("?") for _, kind in known[len(old["fields"]) :]), name
@@ -71,7 +74,10 @@ def test_structs_only_get_optional_fields_at_their_end(version: Path, present: A
 
 def test_nodes_of_the_last_release_get_no_message_of_an_unknown_type(present: Any) -> None:
     released = json.loads(VERSIONS[-1].read_text())
-    for number, (_, *old) in released["methods"].items():
+    for number, (name, *old) in released["methods"].items():
+        if name in REPARTITION_METHODS:
+            assert number not in present["methods"], name
+            continue
         for kinds, present_kinds in zip(old, present["methods"][number][1:]):
             assert set(types_in(present_kinds or "")) == set(types_in(kinds or "")), number
     # Commands reach all replicas of a range, so a new one needs a new format of the cluster.
