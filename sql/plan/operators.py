@@ -509,11 +509,18 @@ class Snapshot(Unary, frozen=True, kw_only=True, eq=False):
 
 
 class JoinKind(enum.Enum):
-    """Which sides of a join keep their rows without a match."""
+    """Which sides of a join keep their rows without a match, or which rows of its source a semi- or anti-join keeps."""
 
     INNER = "Inner"
     LEFT = "Left"
     FULL = "Full"
+    SEMI = "Semi"
+    ANTI = "Anti"
+
+    @property
+    def only_filters(self) -> bool:
+        """Whether the join gives rows of its source, once each and without further columns: those with a match, or those without."""
+        return self is JoinKind.SEMI or self is JoinKind.ANTI
 
 
 class NestedLoop(Unary, frozen=True, kw_only=True, eq=False):

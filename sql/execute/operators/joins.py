@@ -5,10 +5,10 @@ from __future__ import annotations  # each plan makes closures, which would eval
 import operator
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence, Sized
 from contextlib import AsyncExitStack
 from functools import partial
-from itertools import accumulate, chain, compress, repeat
+from itertools import accumulate, chain, compress, islice, repeat
 from typing import Any
 
 import msgspec
@@ -58,14 +58,15 @@ def write_nested_loop(join: NestedLoop, pipeline: Pipeline, flow: Flow) -> None:
     write_read_ahead(join, pipeline)
     lookup = _lookup_of(join) if pipeline.compile.joins_operators else None
     if lookup is None:
-        pipeline.expand(join, _compile_nested_loop(join, pipeline.compile), join.columns, flow)
+        compile_loop = _compile_filtering_loop if join.kind.only_filters else _compile_nested_loop
+        pipeline.expand(join, compile_loop(join, pipeline.compile), join.columns, flow)
     else:
         pipeline.expand(join, lookup.produce, join.source.columns, Flow(lambda batch: flow.take(batch.then(lookup.match)), flow.wanted))
 
 
 def _lookup_of(join: NestedLoop) -> _Lookup | None:
     """Compile a nested loop whose inner plan reads one key or span, and does nothing that waits or needs all rows of it."""
-    inner, limit, steps = join.inner, None, list[RowStep]()
+    inner, limit, steps = join.inner, 1 if join.kind.only_filters else None, list[RowStep]()
     below = 0  # the steps below the LIMIT
     while isinstance(inner, Filter | Project | Limit) and len(steps) < OPERATORS_MAX:
         if isinstance(inner, Limit):
@@ -95,8 +96,8 @@ class _Lookup:
 
     def __init__(self, join: NestedLoop, scan: Scan, steps: Sequence[RowStep], limit: int | None) -> None:
         self._reader, self._limit, self._is_point = ScanReader(scan), limit, scan.access.is_point
-        unmatched = (None,) * len(join.inner.columns) if join.kind is JoinKind.LEFT else None
-        self.match = Match((Convert(self._reader.decode, scan.columns), *steps), join.arguments, unmatched)
+        nulls = (None,) * len(join.inner.columns)
+        self.match = Match((Convert(self._reader.decode, scan.columns), *steps), join.arguments, join.kind, nulls)
         self._expected = scan.estimate.rows / max(scan.share, 1e-9)
         """The rows of a span."""
         self._lookups_for = compile_lookups(scan)
@@ -240,6 +241,26 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
     return produce
 
 
+def _compile_filtering_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
+    """Compile a semi- or anti-join that looks for the first match of many rows in lockstep."""
+    first_rows, positions, (names, after) = compile_.rows(join.inner), positions_of(join.source.columns), join.arguments
+    arguments, keeps_matched = picker([positions[name] for name in names]), join.kind is JoinKind.SEMI
+
+    async def is_kept(row: Row, run: Run) -> bool:
+        return bool(await first_rows(run.with_arguments(arguments(row), after), 1)) is keeps_matched
+
+    async def produce(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
+        at = 0
+        while at < len(rows) and wanted > 0:
+            part = rows[at : at + RUNS_MAX]
+            if run.meter.spend(int(len(part) * RUN_COST)):
+                await run.pause()
+            at, wanted = at + len(part), await give([*compress(part, await for_each(part, run, is_kept))], run, consume, wanted)
+        return wanted
+
+    return produce
+
+
 def write_hash_join(join: HashJoin, pipeline: Pipeline, flow: Flow) -> None:
     """Write a hash join."""
     write_read_ahead(join, pipeline)
@@ -267,13 +288,13 @@ class _CompiledHashJoin:
         self._inner_keys = projecting([theirs for _, theirs in join.keys], join.inner.columns, compile_)
         types = [(ours if comparison_key(ours.type, only_equality=True) else theirs).type for ours, theirs in join.keys]
         self._key_of = equality_key(types)
-        self._passing = filtering(join.conditions, join.columns, compile_) if join.conditions else None
+        self._passing = filtering(join.conditions, join.source.columns + join.inner.columns, compile_) if join.conditions else None
         self._no_source, self._no_inner = (None,) * len(join.source.columns), (None,) * len(join.inner.columns)
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the joined rows."""
         others = await collect(self._inner, run)
-        if not others and self._kind is JoinKind.INNER:
+        if not others and self._kind in (JoinKind.INNER, JoinKind.SEMI):
             return wanted
         table = await self._hashed(others, run)
 
@@ -325,6 +346,8 @@ class _CompiledHashJoin:
     async def _probe(self, rows: Sequence[Row], table: _HashTable, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the joined rows for a batch of the source, in parts that have about a batch of pairs."""
         found: list[Any] = [*map(table.numbers.get, map(self._key_of, await self._source_keys(rows, run)), repeat(()))]
+        if self._kind.only_filters and self._passing is None:
+            return await give(self._kept(rows, found), run, consume, wanted)
         at, pairs = 0, [0, *accumulate(map(len, found))]
         while at < len(rows) and wanted > 0:
             end = min(bisect_left(pairs, pairs[at] + BATCH_ROWS_MAX), len(rows))
@@ -341,6 +364,8 @@ class _CompiledHashJoin:
         if self._kind is JoinKind.INNER:
             return passed
         ids, unseen, joined = set(map(id, passed)), iter(pairs), list[Row]()
+        if self._kind.only_filters:
+            return self._kept(rows, [[pair for pair in islice(unseen, len(own)) if id(pair) in ids] for own in found])
         for row, own in zip(rows, found):
             before = len(joined)
             for number, pair in zip(own, unseen):
@@ -350,3 +375,7 @@ class _CompiledHashJoin:
             if len(joined) == before:
                 joined.append(row + self._no_inner)
         return joined
+
+    def _kept(self, rows: Sequence[Row], matches: Sequence[Sized]) -> list[Row]:
+        """Return the rows that a semi- or anti-join keeps."""
+        return [*compress(rows, matches if self._kind is JoinKind.SEMI else map(operator.not_, matches))]

@@ -87,7 +87,7 @@ def compile_lookups(operator: Operator) -> Callable[[Sequence[Datum]], Lookups |
 def _inner_plans(operator: NestedLoop | Filter | Project) -> list[_Joined] | None:
     """Return the plans that an operator runs for each row; None if it may drop many rows before."""
     if isinstance(operator, NestedLoop):
-        return [_Joined(operator.inner, operator.arguments)]
+        return [_Joined(operator.inner, operator.arguments, operator.kind.only_filters)]
     subplans = list(map(subplans_in, operator.conditions if isinstance(operator, Filter) else operator.values))
     if isinstance(operator, Filter) and not all(subplans):
         return None

@@ -26,7 +26,7 @@ from dsdb.sql.execute.operators.long_values import LongValuesTest, Work, counted
 from dsdb.sql.ir.evaluate import OPERANDS_MAX, ScalarWriter, is_fixed
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import And, Call, Cast, ColumnRef, Scalar, coalesce_of, column_of, connected, constant
-from dsdb.sql.plan.operators import Arguments, Project
+from dsdb.sql.plan.operators import Arguments, JoinKind, Project
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.sql_type import BOOL
@@ -60,12 +60,13 @@ class Compute(msgspec.Struct, frozen=True):
 class Match(msgspec.Struct, frozen=True):
     """Joins a row with the one that was looked up for it.  It is the first step; an item is the row and the stored value or None.
 
-    inner: the steps of the stored value, which get `arguments` of the row.  unmatched: stands in for a missing row in a left join.
+    inner: the steps of the stored value, which get `arguments` of the row.  nulls: stand in for a missing row in a left join.
     """
 
     inner: Sequence[RowStep]
     arguments: Arguments
-    unmatched: Row | None
+    kind: JoinKind
+    nulls: Row
 
 
 RowStep: TypeAlias = Convert | Keep | Compute | Match
@@ -182,14 +183,17 @@ class _RowWriter:
         source, stored = self._source, self._source.assign(f"{self._row()}[1]", "stored")
         self._set(f"{self._row()}[0]", self.columns)
         inner = _RowWriter(source, stored, (), argument_terms(self._scalars, step.arguments))
-        if step.unmatched is None:
+        if step.kind in (JoinKind.INNER, JoinKind.SEMI):
             source.line(f"if {stored} is None: continue")
             row = inner.through(step.inner)
         else:
-            row = source.assign(source.bind(step.unmatched, "nulls"), "row")
+            row = source.assign("None" if step.kind is JoinKind.ANTI else source.bind(step.nulls, "nulls"), "row")
             with source.block(f"for _ in () if {stored} is None else (0,)"):
                 source.line(f"{row} = {inner.through(step.inner)}")
-        self._set(row, inner.columns, keeps_row=True)
+        if step.kind is JoinKind.ANTI:
+            source.line(f"if {row} is not None: continue")
+        if not step.kind.only_filters:
+            self._set(row, inner.columns, keeps_row=True)
 
 
 def write_conditions(writer: ScalarWriter, conditions: Sequence[Scalar], otherwise: str = "continue") -> None:

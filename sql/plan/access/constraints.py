@@ -1,6 +1,7 @@
 """Reads a condition as a constraint on the values of one column.  Spans, bounds of blocks and estimates all come from constraints.
 
     a = 1, a IN (…), a = ANY (…), a = 1 OR a IS NULL, flag, NOT flag       some values
+    id::numeric = 1.0                                                      the integer with that value, if there is one
     a > 1, a IS NOT NULL                                                   an interval
     name LIKE 'ab%c', name ~ '^ab', starts_with(name, 'ab')                an interval that has more: 'ab' ≤ name < 'ac'
     day > now(), at::date = $1, id > 1.5                                   the same, by a search (`monotonic`)
@@ -43,8 +44,8 @@ from dsdb.sql.ir.scalars import (
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column, searched_limits
 from dsdb.sql.text.pattern_letters import without_letters
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
-from dsdb.sql.types.sql_type import BOOL, TEXT
-from dsdb.storage.datum import Datum, Kind
+from dsdb.sql.types.sql_type import BOOL, TEXT, TypeName
+from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum, Kind
 from dsdb.storage.encoding.key_codec import Bound
 
 Value: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
@@ -177,9 +178,10 @@ class ConstraintReader:
         return lambda row, parameters: None if (found := integer(row, parameters)) is None else Decimal(found)
 
     def _among(self, subject: Scalar, operands: Sequence[Scalar]) -> Constraint | None:
+        subject = subject.operands[0] if _widens_integer(subject) else subject
         if (position := self._position(subject)) is None:
             return None
-        values = [value for each in operands if (value := self._value(each, position, only_equality=True)) is not None]
+        values = [value for each in operands if (value := self._value(each, position, only_equality=True) or _as_integer(each, subject))]
         return Constraint(position, operands, tuple(values)) if values and len(values) == len(operands) else None
 
     def _among_items(self, node: Scalar) -> Constraint | None:
@@ -250,6 +252,28 @@ class EntryReader(ConstraintReader):
         if found is None or found.position not in self._places:
             return None
         return msgspec.structs.replace(found, position=self._places[found.position])
+
+
+def _widens_integer(node: Scalar) -> bool:
+    """Tell whether a node casts an integer to a decimal or a double that has the same value."""
+    if not isinstance(node, Cast) or not (source := node.operands[0].type).is_integer:
+        return False
+    is_exact_double = node.type.name is TypeName.DOUBLE and source.name is not TypeName.BIGINT
+    return is_exact_double or (node.type.name is TypeName.DECIMAL and (node.type.scale or 0) >= 0)
+
+
+def _as_integer(operand: Scalar, subject: Scalar) -> Value | None:
+    """Compile a decimal or a double to the integer that equals it, or to NULL if none does; None unless the subject is an integer."""
+    is_exact_double = operand.type.name is TypeName.DOUBLE and subject.type.name is not TypeName.BIGINT
+    if not subject.type.is_integer or not (is_exact_double or operand.type.name is TypeName.DECIMAL) or not is_value(operand):
+        return None
+    number: Any = compile_scalar(operand, {})
+
+    def value(row: Sequence[Datum], parameters: Sequence[Datum]) -> Datum:
+        found = number(row, parameters)
+        return int(found) if found is not None and found == found and INT64_MIN <= found <= INT64_MAX and found == int(found) else None
+
+    return value
 
 
 def _like_prefix(pattern: str, escape: str = "\\") -> str:

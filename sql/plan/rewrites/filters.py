@@ -2,11 +2,12 @@
 
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from functools import partial
 
 from dsdb.sql.bind.queries.from_clause import push_down
+from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.stored.texts import Use
@@ -19,6 +20,7 @@ from dsdb.sql.ir.properties import (
     is_grouped,
     is_harmless,
     is_same,
+    needs_guard,
     window_calls,
 )
 from dsdb.sql.ir.relational import (
@@ -32,14 +34,16 @@ from dsdb.sql.ir.relational import (
     Relational,
     Select,
     SetOperator,
+    SubQuery,
     TableInput,
 )
-from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, with_columns
+from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, rewritten, with_columns
 from dsdb.sql.ir.scalars import (
     ColumnRef,
     Comparator,
     Comparison,
     Constant,
+    Not,
     Parameter,
     Scalar,
     column,
@@ -88,16 +92,7 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     """
     if not isinstance(node, Select) or not node.joins or any(join.side.extends_left for join in node.joins):
         return node
-    tables = [item for item in preserved_items(node) if isinstance(item, TableInput)]
-    certain = [*conjuncts_of(node.where), *[each for join in node.joins if join.side is JoinSide.INNER for each in conjuncts_of(join.on)]]
-    certain += [each for table in tables for each in context.sources[table.name].filters]
-    own, select = set(node.item_columns), node
-    values: dict[str, Scalar] = {
-        side.name: other
-        for each in certain
-        for side, other in _equated(each)
-        if side.name in own and isinstance(other, Constant | Parameter)
-    }
+    own, select, values = set(node.item_columns), node, _pinned_values(node, context)
 
     def replaced(conditions: list[Scalar], names: Set[str], learnt: dict[str, Scalar]) -> list[Scalar]:
         for at, condition in enumerate(conditions):
@@ -119,6 +114,60 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
             joins.append(Join(item, side, changed(on, partial(replaced, names=names, learnt=learnt))))
         select = replace(select, joins=tuple(joins), where=changed(select.where, partial(replaced, names=own, learnt=values)))
     return select
+
+
+def _pinned_values(select: Select, context: Context) -> dict[str, Scalar]:
+    """Return the values that some columns have in all rows of a SELECT without right and full joins."""
+    joins = [join for join in select.joins if join.side is JoinSide.INNER]
+    certain = [*conjuncts_of(select.where), *[each for join in joins for each in conjuncts_of(join.on)]]
+    certain += [each for item in preserved_items(select) if isinstance(item, TableInput) for each in context.sources[item.name].filters]
+    own, pairs = set(select.item_columns), [pair for each in certain for pair in _equated(each)]
+    return {side.name: other for side, other in pairs if side.name in own and isinstance(other, Constant | Parameter)}
+
+
+def imply_in_sub_queries(node: Relational, context: Context) -> Relational:
+    """Give a column's value to the sub-queries of EXISTS and IN that compare their rows with it.  Their tables then have own spans.
+
+    WHERE a.tenant = $1 AND EXISTS (SELECT FROM b WHERE b.tenant = a.tenant AND …)     ─▶   … WHERE b.tenant = $1 AND …
+    WHERE a.tenant = $1 AND a.tenant IN (SELECT tenant FROM b)                         ─▶   … (SELECT tenant FROM b WHERE tenant = $1)
+    """
+    if not isinstance(node, Select) or not has_query(node.where) or any(join.side.extends_left for join in node.joins):
+        return node
+    if not (values := _pinned_values(node, context)):
+        return node
+    # For one row, a correlated lookup costs the same, and can travel in the request for that row.
+    tables = [context.sources[item.name] for item in node.items if isinstance(item, TableInput)]
+    passed = {} if len(node.items) == 1 and any(_is_one_row(table, values.keys()) for table in tables) else values
+
+    def implied(condition: Scalar) -> Scalar:
+        tested = condition.operands[0] if isinstance(condition, Not) else condition
+        rows = condition.rows if isinstance(condition, Quantified) and condition.is_in else tested
+        if not isinstance(rows, SubQuery) or context.must_run_once(query := rows.query):
+            return condition
+        if isinstance(query, Select):
+            where = changed(query.where, lambda conditions: [_with_value(each, passed) for each in conditions])
+            query = query if where is query.where else replace(query, where=where)
+        if rows is not tested and (value := values.get(column_of(condition.operands[0]) or "")) is not None:
+            own = column(query.columns[0], rows.type, nullable=True)
+            is_implied = _have_one_equality(condition.operands[0].type, own.type)
+            query = (is_implied and _with_condition(query, comparison(Comparator.EQ, own, value).with_type(BOOL, nullable=True))) or query
+        return rewritten(condition, lambda part: rows.with_query(query) if part is rows else None)
+
+    where = changed(node.where, lambda conditions: list(map(implied, conditions)))
+    return node if where is node.where else replace(node, where=where)
+
+
+def _is_one_row(table: BaseSource, pinned: Set[str]) -> bool:
+    ids = {table.table.columns[at].column_id for name, at in table.positions.items() if name in pinned}
+    return not table.is_stored or ids.issuperset([part.column_id for part in table.table.primary.columns])
+
+
+def _with_value(condition: Scalar, values: Mapping[str, Scalar]) -> Scalar:
+    """Replace a column that has a known value, if a condition equates it with another column."""
+    for known, other in _equated(condition):
+        if known.name in values and isinstance(other, ColumnRef) and _have_one_equality(known.type, other.type):
+            return comparison(Comparator.EQ, other, values[known.name]).with_type(BOOL, nullable=True)
+    return condition
 
 
 def _equated(condition: Scalar) -> list[tuple[ColumnRef, Scalar]]:
@@ -221,8 +270,12 @@ def may_filter_sides(query: Compound, condition: Scalar) -> bool:
     """Tell whether the sides of a set operation may test a condition on its columns in its place.
 
     The condition must not fail for a row that EXCEPT or INTERSECT removes, nor tell equal rows apart, as '1 mon' and '30 days'.
+    PostgreSQL too tests any condition below INTERSECT, so only one that is likely to fail stays above that.
     """
-    return query.operator is SetOperator.UNION or is_harmless(condition)
+    if query.operator is SetOperator.UNION or is_harmless(condition):
+        return True
+    may_move = query.operator is SetOperator.INTERSECT and _may_move(condition) and not needs_guard(condition)
+    return may_move and all(map(_has_one_spelling, columns_in([condition]).values()))
 
 
 def _has_one_spelling(value: Scalar) -> bool:

@@ -25,7 +25,7 @@ from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_kno
 from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_contradictions
 from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
-from dsdb.sql.plan.rewrites.filters import imply_equalities, imply_not_null, make_joins_inner, push_filters
+from dsdb.sql.plan.rewrites.filters import imply_equalities, imply_in_sub_queries, imply_not_null, make_joins_inner, push_filters
 from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
 from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
@@ -56,6 +56,8 @@ RULES: Sequence[tuple[Rule, int]] = (
     (imply_equalities, _JOINS),
     (push_filters, _JOINS | _CLAUSES),
     (remove_unused_clauses, _SUB_QUERIES),
+    # After the conditions of this block have reached their tables, and before those of its sub-queries do.
+    (imply_in_sub_queries, _SUB_QUERIES),
     # They use the conditions that had to stay.
     (limit_numbered_rows, _DERIVED),
     (imply_not_null, _JOINS | _CLAUSES),
@@ -69,7 +71,15 @@ RULES_AFTERWARDS: Sequence[tuple[Rule, int]] = (
     # Conditions from several places meet at a table, and may contradict each other only there.
     (remove_empty_joins, _CONDITIONS | _DERIVED),
 )
-_MOVING_CONDITIONS = (fold_known_values, make_joins_inner, imply_equalities, push_filters, imply_not_null, order_conditions)
+_MOVING_CONDITIONS = (
+    fold_known_values,
+    make_joins_inner,
+    imply_equalities,
+    push_filters,
+    imply_in_sub_queries,
+    imply_not_null,
+    order_conditions,
+)
 RULES_AGAIN = [(rule, triggers) for rule, triggers in RULES if rule in _MOVING_CONDITIONS]
 """Those that run once more, after parameters have replaced sub-queries.  They add no names."""
 

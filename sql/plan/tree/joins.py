@@ -14,6 +14,7 @@ Invariants:
 - An item with volatile calls or effects runs once, unless it refers to the items before it.
 """
 
+import math
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -59,6 +60,8 @@ MERGED_ROWS_MIN = 100
 """A merge join is not tried if fewer rows are wanted of its source."""
 ITEMS_PLANNED_MAX = 400
 """Plans for items that the planner makes for a statement, before it leaves the query to DuckDB."""
+UNMATCHED_SHARE_MIN = 0.1
+"""An anti-join is expected to keep at least this share of its rows, because matches are seldom spread evenly."""
 _ONE_ROW = Values(columns=(), estimate=Estimate(1.0, 0.0, is_single=True), rows=((),))
 
 
@@ -74,7 +77,7 @@ class _Condition(NamedTuple):
 class _Item(NamedTuple):
     """An operand of the joins.
 
-    needs: the columns of other items that it names.  on: the conditions of its outer join.  may_repeat: it may run for each outer row.
+    needs: the columns of other items that it names.  on: its conditions, unless it is inner.  may_repeat: it may run for each outer row.
     """
 
     node: Item
@@ -113,6 +116,9 @@ class From:
         self._last = [] if operands else conditions
         for condition in conditions if operands else ():
             extra = as_join(condition, names, scope)
+            if extra is not None and extra.kind.only_filters:
+                operands.append((extra.item, extra.kind, [each for part in extra.conditions for each in with_key_conditions(part)]))
+                continue
             operands += [] if extra is None else [(extra.item, JoinKind.INNER, [])]
             for each in [condition] if extra is None else [each for part in extra.conditions for each in with_key_conditions(part)]:
                 is_last = has_volatile(each) or any(cte.has_effects for cte in scope.ctes_in(each))
@@ -145,11 +151,13 @@ def _operands(block: Block) -> list[tuple[Item, JoinKind, list[Scalar]]]:
 def nested_loop(outer: Operator, inner: Operator, arguments: Arguments, kind: JoinKind, *, has_effects: bool = False) -> NestedLoop:
     """Make the nested loop of two plans."""
     ours, theirs = outer.estimate, inner.estimate
-    rows = ours.rows * (theirs.rows if kind is JoinKind.INNER else max(theirs.rows, 1.0))
+    if kind.only_filters:
+        theirs = Estimate(_kept_share(kind, theirs.rows), theirs.cost_of_first(1), theirs.startup, is_single=True)
+    rows = ours.rows * (max(theirs.rows, 1.0) if kind is JoinKind.LEFT else theirs.rows)
     cost = ours.cost + max(ours.rows, 1.0) * (RUN_COST + theirs.cost)
     startup = (ours.cost if ours.is_single else ours.startup) + theirs.startup
     return NestedLoop(
-        columns=outer.columns + inner.columns,
+        columns=outer.columns if kind.only_filters else outer.columns + inner.columns,
         estimate=Estimate(rows, cost, startup, ours.is_single and theirs.is_single),
         source=outer,
         inner=inner,
@@ -157,6 +165,12 @@ def nested_loop(outer: Operator, inner: Operator, arguments: Arguments, kind: Jo
         kind=kind,
         has_effects=has_effects,
     )
+
+
+def _kept_share(kind: JoinKind, matches: float) -> float:
+    """Return the share of the rows that a semi- or anti-join keeps, if each has so many matches on average, at random."""
+    unmatched = math.exp(-matches)
+    return 1 - unmatched if kind is JoinKind.SEMI else max(unmatched, UNMATCHED_SHARE_MIN)
 
 
 class _JoinSearch:
@@ -315,7 +329,7 @@ class _JoinSearch:
             if scope.is_trial and scope.planning.items_planned > ITEMS_PLANNED_MAX:
                 raise DuckdbOnlyError("a join of so many tables")
             node, request = self._items[at].node, ordered._replace(conditions=_nodes(conditions))
-            may_sort = request.rows < ALL_ROWS and all(column_of(each.value) for each in request.order)
+            may_sort = request.order and request.rows < ALL_ROWS and all(column_of(each.value) for each in request.order)
             if scope.is_trial and isinstance(node, TableInput) and (may_sort or has_query(*request.conditions)):
                 # A query may sort the table's rows, so that the joins work only for the first.  Or a sub-query may pin its key.
                 node = Derived(Select(first=node, is_star=True), f"of_{node.name}")
@@ -326,7 +340,8 @@ class _JoinSearch:
         item = self._items[at]
         scope, arguments = self._scope.with_arguments(item.needs.union(*(condition.names for condition in on)) - item.names)
         has_effects = item.has_effects or any(condition.has_effects for condition in on)
-        return nested_loop(outer, self._plan(at, on, ordered, scope), arguments, item.kind, has_effects=has_effects)
+        inner = self._plan(at, on, Request(rows=1) if item.kind.only_filters else ordered, scope)
+        return nested_loop(outer, inner, arguments, item.kind, has_effects=has_effects)
 
     def _hash_and_merge_joins(self, outer: Operator, at: int, on: Sequence[_Condition], rows: float | None) -> list[Operator]:
         """rows: those of the nested loop, if there is one.  Its estimate has seen the join's conditions at the item's tables."""
@@ -340,11 +355,11 @@ class _JoinSearch:
             columns, ours, theirs = outer.columns + inner.columns, outer.estimate, inner.estimate
             conditions = tuple([plan_scalar(each, columns, scope) for each in rest])
             count = (max(ours.rows, theirs.rows) if rows is None else rows) if pairs else ours.rows * theirs.rows
-            is_single = ours.is_single and theirs.is_single and item.kind is not JoinKind.FULL
+            is_single = ours.is_single and (item.kind.only_filters or (theirs.is_single and item.kind is not JoinKind.FULL))
             build = theirs.cost + theirs.rows
             estimate = with_scalars(Estimate(count, ours.cost + build + max(count, ours.rows), ours.startup + build, is_single), conditions)
             return HashJoin(
-                columns=columns,
+                columns=outer.columns if item.kind.only_filters else columns,
                 estimate=estimate if rows is None else estimate._replace(rows=rows),
                 source=outer,
                 inner=inner,
