@@ -545,6 +545,8 @@ class HashJoin(Unary, frozen=True, kw_only=True, eq=False):
     keys: tuple[tuple[Scalar, Scalar], ...]
     conditions: tuple[Scalar, ...]
     kind: JoinKind
+    builds_late: bool = False
+    """Whether the inner plan runs only when the source has given a row.  Otherwise it runs first, and may spare the source."""
 
 
 class MergeJoin(HashJoin, frozen=True, kw_only=True, eq=False):

@@ -282,7 +282,7 @@ class _HashTable(msgspec.Struct):
 
 class _CompiledHashJoin:
     def __init__(self, join: HashJoin, compile_: Compiler) -> None:
-        self._kind = join.kind
+        self._kind, self._builds_late = join.kind, join.builds_late
         self._source, self._inner = compile_(join.source), compile_(join.inner)
         self._source_keys = projecting([ours for ours, _ in join.keys], join.source.columns, compile_)
         self._inner_keys = projecting([theirs for _, theirs in join.keys], join.inner.columns, compile_)
@@ -293,20 +293,22 @@ class _CompiledHashJoin:
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the joined rows."""
-        others = await collect(self._inner, run)
-        if not others and self._kind in (JoinKind.INNER, JoinKind.SEMI):
-            return wanted
-        table = await self._hashed(others, run)
+        table = None if self._builds_late else await self._hashed(await collect(self._inner, run), run)
+        needs_match = self._kind in (JoinKind.INNER, JoinKind.SEMI)
 
         async def take(rows: Sequence[Row]) -> int:
-            nonlocal wanted
+            nonlocal wanted, table
+            table = table or await self._hashed(await collect(self._inner, run), run)
+            if needs_match and not table.rows:
+                return 0
             wanted = await self._probe(rows, table, run, consume, wanted)
             return wanted
 
-        await self._source(run, take, wanted)
-        if self._kind is not JoinKind.FULL or wanted <= 0:
+        if table is None or table.rows or not needs_match:
+            await self._source(run, take, wanted)
+        if self._kind is not JoinKind.FULL or table is None or wanted <= 0:
             return wanted
-        unmatched = [self._no_source + other for number, other in enumerate(others) if number not in table.matched]
+        unmatched = [self._no_source + other for number, other in enumerate(table.rows) if number not in table.matched]
         return await give(unmatched, run, consume, wanted)
 
     async def merge(self, join: MergeJoin, run: Run, consume: Consumer, wanted: int) -> int:

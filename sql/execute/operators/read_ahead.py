@@ -73,7 +73,7 @@ def compile_lookups(operator: Operator) -> Callable[[Sequence[Datum]], Lookups |
     joins: list[_Joined] = []
     while isinstance(first, NestedLoop | Filter | Project) and (inner := _inner_plans(first)) is not None:
         joins, first = [*inner, *joins], first.source
-    if type(first) is HashJoin:
+    if type(first) is HashJoin and not first.builds_late:
         joins, first = [_Joined(first.source, None), *joins], first.inner
     elif isinstance(first, Limit) and first.offset is None:
         first = first.source  # a scan below it reads about as many rows as it gives

@@ -44,7 +44,7 @@ from dsdb.sql.ir.scalars import (
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column, searched_limits
 from dsdb.sql.text.pattern_letters import without_letters
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
-from dsdb.sql.types.sql_type import BOOL, TEXT, TypeName
+from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, SqlType
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum, Kind
 from dsdb.storage.encoding.key_codec import Bound
 
@@ -256,16 +256,16 @@ class EntryReader(ConstraintReader):
 
 def _widens_integer(node: Scalar) -> bool:
     """Tell whether a node casts an integer to a decimal or a double that has the same value."""
-    if not isinstance(node, Cast) or not (source := node.operands[0].type).is_integer:
-        return False
-    is_exact_double = node.type.name is TypeName.DOUBLE and source.name is not TypeName.BIGINT
-    return is_exact_double or (node.type.name is TypeName.DECIMAL and (node.type.scale or 0) >= 0)
+    return isinstance(node, Cast) and _holds_exactly(node.type, node.operands[0].type) and (node.type.scale or 0) >= 0
+
+
+def _holds_exactly(type_: SqlType, integer: SqlType) -> bool:
+    return integer.is_integer and (type_.kind is Kind.DECIMAL or (type_ == DOUBLE and integer != BIGINT))
 
 
 def _as_integer(operand: Scalar, subject: Scalar) -> Value | None:
     """Compile a decimal or a double to the integer that equals it, or to NULL if none does; None unless the subject is an integer."""
-    is_exact_double = operand.type.name is TypeName.DOUBLE and subject.type.name is not TypeName.BIGINT
-    if not subject.type.is_integer or not (is_exact_double or operand.type.name is TypeName.DECIMAL) or not is_value(operand):
+    if not _holds_exactly(operand.type, subject.type) or not is_value(operand):
         return None
     number: Any = compile_scalar(operand, {})
 

@@ -16,10 +16,13 @@ from dsdb.sql.ir.scalars import (
     Comparator,
     Comparison,
     Constant,
+    IsNull,
     Not,
     Or,
     Scalar,
     case_of,
+    column_of,
+    comparator_of,
     comparison,
     conjunction,
     conjuncts_of,
@@ -151,6 +154,32 @@ def _with_guarding_queries(tested: Scalar) -> Scalar:
     if len(guarded) < 2:
         return tested
     return connected(And, [*free, comparison(Comparator.NOT_DISTINCT, connected(And, guarded), constant(True, BOOL))])
+
+
+def use_not_null(node: Relational, context: Context) -> Relational:
+    """Simplify a table's filters that allow for NULLs in a column which has none.  They may then match an index, or its predicate.
+
+    WHERE (status = 'open' OR status IS NULL) AND done IS NOT FALSE     ─▶   WHERE status = 'open' AND done
+    """
+    # Like an index, a constraint may be younger than the rows that the statement reads.
+    source = context.sources[node.name] if isinstance(node, TableInput) and context.uses_indexes else None
+    if source is None or not source.is_stored or source.tree is not None:
+        return node
+
+    def has_no_null(value: Scalar) -> bool:
+        at = source.positions.get(column_of(value) or "")
+        return at is not None and not (source.table.columns[at].nullable or value.type.is_row)
+
+    def simplified(part: Scalar) -> Scalar:
+        if isinstance(part, Or):
+            kept = [each for each in disjuncts_of(part) if not (isinstance(each, IsNull) and has_no_null(each.operands[0]))]
+            return connected(Or, kept) if 0 < len(kept) < len(disjuncts_of(part)) else part
+        if comparator_of(part) is Comparator.DISTINCT and has_no_null(part.operands[0]):
+            is_value = isinstance(other := part.operands[1], Constant) and other.value is not None
+            return normal_form(comparison(Comparator.NE, *part.operands).with_type(BOOL)) if is_value else part
+        return part
+
+    return context.with_conditions(node, lambda conditions: [part for each in conditions for part in conjuncts_of(simplified(each))])
 
 
 def order_conditions(node: Relational, context: Context) -> Relational:

@@ -21,7 +21,13 @@ from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, Ta
 from dsdb.sql.ir.rewriting import find_relations, relations_in, with_children
 from dsdb.sql.ir.scalars import MIRRORED, ColumnRef, Comparison, Constant, Parameter
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_known_values, normalise_conditions, order_conditions
+from dsdb.sql.plan.rewrites.conditions import (
+    derive_from_disjunctions,
+    fold_known_values,
+    normalise_conditions,
+    order_conditions,
+    use_not_null,
+)
 from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_contradictions
 from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
@@ -48,6 +54,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     (fold_known_values, _CONDITIONS),
     # The later rules, and the constraints of spans, know only this form.
     (normalise_conditions, _CONDITIONS),
+    (use_not_null, _FILTERS),
     # A branch that remains of an OR may be all that the next rules need.
     (rule_out_contradictions, _CONDITIONS),
     # Conditions reach only the tables that no outer join extends.

@@ -56,6 +56,8 @@ from dsdb.sql.types.sql_type import BIGINT
 with deferrable_imports():
     from dsdb.sql.plan.tree.groups import aggregated, over_of, windowed
 
+SHORTER_ORDER_COST_MIN = 100.0
+"""If a plan that has found an order costs less, the planner tries no shorter order."""
 LATE_FETCH_COST_MIN = 400.0
 """The planner does not try to spare a cheaper plan its lookups."""
 LATE_FETCH_CELLS_RATIO = 5
@@ -120,7 +122,9 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
             with suppress(NoOrderError):
                 needed = rows if select.joins else _rows_needed(select, order, rows, source.estimate.rows, scope)
                 plans.append(_ordered(select, from_, scope, request._replace(order=order, rows=needed), completed))
-                break
+                # Another index may give a shorter order, and the rows far sooner.
+                if min([plan.estimate.cost_of_first(request.rows) for plan in plans]) <= SHORTER_ORDER_COST_MIN:
+                    break
     best = min(plans, key=lambda plan: plan.estimate.cost_of_first(request.rows))
     is_plain = not (has_groups or has_windows or select.is_distinct or select.is_star)
     if is_plain and select.limit and request.columns is None and best.estimate.cost > LATE_FETCH_COST_MIN:

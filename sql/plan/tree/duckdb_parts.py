@@ -82,6 +82,8 @@ DUCKDB_DISTANCES = 20
 """DuckDB computes the distances of so many vectors at the cost of one row in the row executor."""
 JOIN_ERROR = 4
 """The rows that a lookup join finds may be overestimated so many times, because a few common values raise the mean."""
+CORRELATED_ROWS_MAX = 100
+"""DuckDB may find so many rows for each outer row.  With more, it should rather take the whole join."""
 FIRST_RUNS_MAX = 16
 """The more the rows are expected to exceed their budget, the later they are tried, but after so many runs at the latest."""
 UNKNOWN = Estimate(1_000.0, 5.0 * DUCKDB_COST, 5.0 * DUCKDB_COST)
@@ -209,8 +211,10 @@ def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:
 
 def cheaper_executor(item: Query | Item, plan: Operator, scope: Scope, request: Request) -> Operator:
     """Return the plan of a joined item, or DuckDB's if that is far cheaper: it scans many rows for a few, which then look up others."""
-    is_free = scope.is_trial and not scope.outer and scope.planning.options.executor is Executor.AUTO and not request.order
+    is_free = scope.is_trial and scope.planning.options.executor is Executor.AUTO and not request.order
     if not is_free or plan.estimate.cost < 4 * DUCKDB_COST or not all(map(scope.suits_duckdb, [item, *request.conditions])):
+        return plan
+    if scope.outer and plan.estimate.rows > CORRELATED_ROWS_MAX:
         return plan
     own, query = _duckdb_cost(plan, scope), as_query(item, scope, request)
     cost = own + plan.estimate.rows * DUCKDB_ROW_COST

@@ -60,6 +60,8 @@ MERGED_ROWS_MIN = 100
 """A merge join is not tried if fewer rows are wanted of its source."""
 ITEMS_PLANNED_MAX = 400
 """Plans for items that the planner makes for a statement, before it leaves the query to DuckDB."""
+LATE_BUILD_COST_MIN = 100.0
+"""A hash join runs a cheaper inner plan before its source, so that one message can bring the rows of both."""
 UNMATCHED_SHARE_MIN = 0.1
 """An anti-join is expected to keep at least this share of its rows, because matches are seldom spread evenly."""
 _ONE_ROW = Values(columns=(), estimate=Estimate(1.0, 0.0, is_single=True), rows=((),))
@@ -366,6 +368,7 @@ class _JoinSearch:
                 keys=tuple([(self._key(ours, outer), self._key(theirs, inner)) for ours, theirs in pairs]),
                 conditions=conditions,
                 kind=item.kind,
+                builds_late=item.may_repeat and theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN),
             )
 
         plans: list[Operator] = [joined(self._plan(at, own, WHOLE, scope), pairs)]

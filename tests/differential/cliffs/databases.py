@@ -30,8 +30,8 @@ from tests.differential.postgres import run_postgres
 
 FACTOR, TIME_MS_MIN, ROWS_MIN = 10, 20, 1_000
 """A cliff costs more than so many times as much as in PostgreSQL, and more than so much processor time or so many rows."""
-TIMED_RUNS = 3
-"""The time of a slow statement is the median of so many runs.  The first one also plans it, and any may meet background work."""
+TIMED_RUNS = 5
+"""The time of a slow statement is the median of so many runs.  The first plans it and fills caches, and any may meet background work."""
 RESULT_ROWS_MAX = 2_000
 """Statements that give or write more rows are left out: they take long, and both databases must read much."""
 CLIFF, ANSWER, ERROR, TIMEOUT = "cliff", "other answer", "error", "timeout"
@@ -80,9 +80,12 @@ class _Session(NamedTuple):
         time_ms = 1000 * (precise_cpu_s(self.pid) - begun)
         return _Run(comparable(statement.sql, count, rows), count, time_ms)
 
-    def median_ms(self, statement: Statement, first: _Run) -> float:
-        """Raises psycopg.Error."""
-        return statistics.median([first.time_ms, *[self.run(statement).time_ms for _ in range(TIMED_RUNS - 1)]])
+    def median_ms(self, statement: Statement, first: _Run, limit_ms: float = 0.0) -> float:
+        """Run a statement until it is clear on which side of a limit the median lies.  Raises psycopg.Error."""
+        times = [first.time_ms]
+        while max(above := sum(each > limit_ms for each in times), len(times) - above) <= TIMED_RUNS // 2:
+            times.append(self.run(statement).time_ms)
+        return statistics.median(times)
 
 
 def bound(text: str) -> Statement:
@@ -110,13 +113,14 @@ class Databases:
         self._store, self._node = store, Node(store and store / "node")
         stack.callback(self._node.kill)
         self._node.start()
-        self._cost_max = 0.0
+        self._cost_max = self._time_ms_max = 0.0
 
     def load(self, script: Iterable[str], *, only_postgres: Iterable[str] = ()) -> None:
         """Run a script on both, unless dsdb's store has seen it, and then more on PostgreSQL."""
         shared = list(script)
         mark = self._store and self._store / hashlib.sha256("\n".join(shared).encode()).hexdigest()
-        ours = [] if mark and mark.exists() else shared
+        # A node that has just started plans its first statements without the stored statistics.
+        ours = [each for each in shared if "ANALYZE" in each] if mark and mark.exists() else shared
         with ThreadPoolExecutor() as threads:
             list(threads.map(execute, (self._node.database.url, self.postgres_url), (ours, [*shared, *only_postgres])))
         if mark:
@@ -124,7 +128,7 @@ class Databases:
 
     def connect(self, cost_max: float, timeout_s: int) -> None:
         """Open the sessions.  cost_max: leave out the statements that PostgreSQL expects to cost more."""
-        self._cost_max = cost_max
+        self._cost_max, self._time_ms_max = cost_max, 1000 * timeout_s / FACTOR
         ours, theirs = (
             self._stack.enter_context(psycopg.connect(url, autocommit=True, prepare_threshold=None))
             for url in (self._node.database.url, self.postgres_url)
@@ -144,7 +148,8 @@ class Databases:
             return Verdict(skipped=LARGE)
         except psycopg.Error as error:
             return Verdict(skipped=INVALID, detail=str(error))
-        if not is_any_size and theirs.rows > RESULT_ROWS_MAX:
+        # If PostgreSQL needs so long, dsdb's timeout would show no cliff.
+        if not is_any_size and (theirs.rows > RESULT_ROWS_MAX or theirs.time_ms > self._time_ms_max):
             return Verdict(skipped=LARGE)
         try:
             if (ours := self._ours.run(statement)).answer != theirs.answer:
@@ -162,7 +167,7 @@ class Databases:
         if our_ms > TIME_MS_MIN:
             their_ms = self._theirs.median_ms(statement, theirs)
         if our_ms > max(FACTOR * their_ms, TIME_MS_MIN):
-            our_ms = self._ours.median_ms(statement, ours)
+            our_ms = self._ours.median_ms(statement, ours, max(FACTOR * their_ms, TIME_MS_MIN))
         is_cliff = our_ms > max(FACTOR * their_ms, TIME_MS_MIN)
         return Verdict(CLIFF if is_cliff else "", f"dsdb takes {our_ms:.1f} ms, PostgreSQL {their_ms:.1f}")
 

@@ -70,6 +70,21 @@ CASES = [
     ),
     ("SELECT count(*) FROM events WHERE amount < 'Infinity' AND id = 1.0", "events_pkey", 1),
     ("SELECT covar_pop(kind, id) FROM events WHERE author = 9", "events_author_idx", 5),
+    ("SELECT id FROM events WHERE kind = 1::numeric AND amount < 30", "events_kind_amount_idx", 12),
+    ("SELECT id FROM events WHERE author IN (7.0, 8.5, 'NaN'::numeric, 1e30)", "events_author_idx", 5),
+    ("SELECT id FROM events WHERE author = 7::float8 AND id = 35.5::float8", "Index Cond", 0),
+    ("SELECT id FROM (SELECT id FROM events INTERSECT SELECT id FROM details) s WHERE id = 4 + length(version()) * 0", "Intersect", 2),
+    ("SELECT id FROM details WHERE id IS NULL OR id < 9", r"Index Cond: \(id < 9\)", 4),
+    (
+        "SELECT id FROM events e WHERE author = 8 AND EXISTS (SELECT FROM details WHERE id = e.author)",
+        r"Index Cond: \(id = 8\)",
+        6,
+    ),
+    (
+        "SELECT id FROM events WHERE author = 8 AND author IN (SELECT id FROM details GROUP BY id HAVING count(*) > 0)",
+        r"Index Cond: \(id = 8\)",
+        6,
+    ),
     ("SELECT id FROM events WHERE 1 = 0", "One-Time Filter", 0),
 ]
 """A query, a part of its plan, and the most rows that it may read."""

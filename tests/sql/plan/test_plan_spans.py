@@ -80,7 +80,7 @@ def access_of(condition: str, table: TableDescriptor = ABC, parameters: Sequence
         ("a + 1 = 2", 1, 1),
         ("a = 5000000000", 1, 0),
         ("a = b", 1, 1),
-        ("a = 1.5", 0, 1),
+        ("a = 1.5", 0, 0),
         ("a > 1.5", 1, 1),
         ("(a, b) > (1, 2)", 2, 0),
         ("a = 1 AND b = 2 AND c LIKE 'x%'", 1, 1),

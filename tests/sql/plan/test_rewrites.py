@@ -30,6 +30,20 @@ LISTS = ("RULES", "RULES_AFTERWARDS")
 NAMES = list(dict.fromkeys(rule.__name__ for order in LISTS for rule, _ in getattr(rules, order)))
 
 EFFECTS = [
+    ("use_not_null", "rows", "SELECT id FROM tasks WHERE size IS NULL OR size > 11", "Cond: (size > 11)"),
+    ("use_not_null", "rows", "SELECT id FROM tasks WHERE size IS DISTINCT FROM 3 AND owner IS DISTINCT FROM 3", "(size <> 3)"),
+    (
+        "imply_in_sub_queries",
+        "rows",
+        "SELECT id FROM users u WHERE tenant = 2 AND NOT EXISTS (SELECT FROM posts WHERE tenant = u.tenant AND stars + 7 > u.id)",
+        "posts\n        Index Cond: (tenant = 2)",
+    ),
+    (
+        "imply_in_sub_queries",
+        "rows",
+        "SELECT id FROM users WHERE tenant = 2 AND tenant IN (SELECT author FROM totals WHERE n > 1)",
+        "(author = 2)",
+    ),
     ("order_conditions", "rows", "SELECT id FROM posts WHERE stars % 2 = 1 AND stars <> 3", "Filter: ((stars <> 3) AND"),
     (
         "defer_outputs",
