@@ -14,8 +14,9 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.memory_limits import INLINE_CHARS_MAX
 from dsdb.sql.functions.numbers.number_format import duckdb_to_char
 from dsdb.sql.functions.short_decimals import forms_of, long_decimal, of_fixed
+from dsdb.sql.functions.texts.patterns.nodes import is_optional
 from dsdb.sql.functions.texts.patterns.options import read_options
-from dsdb.sql.functions.texts.regex import template_of
+from dsdb.sql.functions.texts.regex import has_groups, template_of
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.times import DUCKDB_CLOCK, DUCKDB_MONTHS, ISO_MOMENT
 from dsdb.sql.types.duckdb_operands import Operand, literal_of, once, value_of_operand
@@ -230,23 +231,27 @@ def _joined(items: Operand, separator: Operand) -> str | None:
     return once(body, items)
 
 
-def _plain_pattern(pattern: Operand, letters: str = "") -> "Pattern | None":
-    """Translate a constant pattern, if DuckDB finds its groups."""
+def _translated(pattern: Operand, letters: str = "") -> "Pattern | None":
+    """Translate a constant pattern.  None if it is wrong."""
     try:
-        found = None if (known := literal_of(pattern)) is None else translate(known, read_options(letters))
+        return None if (known := literal_of(pattern)) is None else translate(known, read_options(letters))
     except SqlError:
         return None  # Python raises it, if a row needs the value
-    return found if found is not None and found.has_plain_groups else None
 
 
 def _extracted(text: Operand, pattern: Operand, *, is_array: bool) -> str | None:
     """Print substring() of a pattern, or regexp_match."""
-    if (found := _plain_pattern(pattern)) is None:
+    if (found := _translated(pattern)) is None or not found.has_plain_groups:
         return None
+    # DuckDB gives an empty text for a group that takes no part.
+    if any(map(is_optional, found.skipped_groups)):
+        return None
+    skipped = {group.number for group in found.skipped_groups}
     quoted, numbers = quoted_text(found.text), range(1, found.parsed.groups + 1) or range(1)
 
     def body(name: str) -> str:
         groups = [f"regexp_extract({name}, {quoted}, {number})" for number in numbers]
+        groups = [f"nullif({group}, '')" if number in skipped else group for number, group in zip(numbers, groups)]
         value = f"[{', '.join(groups)}]" if is_array else groups[0]
         return f"CASE WHEN regexp_matches({name}, {quoted}) THEN {value} END"
 
@@ -255,7 +260,7 @@ def _extracted(text: Operand, pattern: Operand, *, is_array: bool) -> str | None
 
 def _by_matches(template: str, udf: str, text: Operand, pattern: Operand) -> str | None:
     """Print a function of the matches of a pattern, none of which is empty.  Python takes long texts, where the pieces' memory counts."""
-    if (found := _plain_pattern(pattern)) is None or not found.is_plain:
+    if (found := _translated(pattern)) is None or not found.is_plain:
         return None
 
     def body(name: str) -> str:
@@ -268,7 +273,7 @@ def _by_matches(template: str, udf: str, text: Operand, pattern: Operand) -> str
 def _all_matches(text: Operand, pattern: Operand, flags: Operand | None = None) -> str | None:
     """Print the JSON of the rows of regexp_matches.  Python takes long texts."""
     letters = "" if flags is None else literal_of(flags)
-    if letters is None or (found := _plain_pattern(pattern, letters)) is None or not found.is_plain:
+    if letters is None or (found := _translated(pattern, letters)) is None or not (found.is_plain and found.has_plain_groups):
         return None
     numbers, last = range(1, found.parsed.groups + 1) or range(1), "" if read_options(letters).is_global else "1"
 
@@ -286,8 +291,10 @@ def _replaced_by_groups(text: Operand, *others: Operand) -> str | None:
     replacement, letters = [*map(literal_of, others), ""][1:3]
     if replacement is None or "\\" not in replacement or letters is None:
         return None
-    found, template = _plain_pattern(others[0], letters), template_of(replacement)
+    found, template = _translated(others[0], letters), template_of(replacement)
     if found is None or not found.is_plain or any(isinstance(part, int) and part > found.parsed.groups for part in template):
+        return None
+    if has_groups(template) and not found.has_plain_groups:
         return None
     rewrite = "".join([f"\\{part}" if isinstance(part, int) else part.replace("\\", "\\\\") for part in template])
     arguments = ", ".join(map(quoted_text, (found.text, rewrite, "g" * read_options(letters).is_global)))

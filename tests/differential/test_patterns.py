@@ -112,6 +112,28 @@ def test_random_patterns_match_as_in_postgres(postgres: str, is_large: bool, mon
         matchers.compile_pattern.cache_clear()
 
 
+_IN_DUCKDB = r"""SELECT regexp_match(t, '{0}'), substring(t, '{0}'), regexp_replace(t, '{0}', '<\&>', 'g'), regexp_replace(t, '{0}', '-'),
+    regexp_replace(t, '{0}', '<\1>', 'g'), regexp_count(t, '{0}'), regexp_split_to_array(t, '{0}'),
+    (SELECT array_agg(m::text ORDER BY m::text COLLATE "C") FROM regexp_matches(t, '{0}', 'g') m) FROM texts ORDER BY n"""
+
+
+def test_patterns_with_branches_match_in_duckdb_as_in_postgres(postgres: str) -> None:
+    chance, patterns = random.Random(5), list[str]()
+    while len(patterns) < 60:
+        translated = translation.translate(pattern := pattern_of(chance, ALPHABETS[1][0]))
+        if not translated.is_chain and translated.parsed.groups and translated.is_plain:
+            patterns.append(pattern)
+    texts = [("".join(chance.choices("aabé", k=chance.randint(0, 8))), number) for number in range(100)]
+    with Server() as server, psycopg.connect(postgres) as theirs, psycopg.connect(server.url) as ours:
+        for connection in (theirs, ours):
+            connection.execute(f"CREATE TEMP TABLE texts AS SELECT * FROM (VALUES {str(texts)[1:-1]}) v(t, n)".encode())
+        ours.execute("SET executor = engine")
+        for pattern in patterns:
+            given, expected = [answer(each, _IN_DUCKDB.format(pattern)) for each in (ours, theirs)]
+            assert len(expected) == len(texts)
+            assert given == expected, (pattern, first_difference(given, expected))
+
+
 def first_difference(given: object, expected: object) -> object:
     if not (isinstance(given, list) and isinstance(expected, list)):
         return given, expected

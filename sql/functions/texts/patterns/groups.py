@@ -40,7 +40,8 @@ _TRIED_CHARS_MAX = 64
 """Largest set whose characters are tried one by one, to learn whether another set has any."""
 
 
-def _split(node: Series | Repeat) -> Split:
+def parts_of(node: Series | Repeat) -> Split:
+    """Return the parts that take their texts in turn."""
     if isinstance(node, Repeat):
         # Only the last round of x{m,n} counts, so it is x{m-1,n-1}x.
         earlier = Repeat(node.body, node.least - 1, None if node.most is None else node.most - 1, node.traits & PREFERENCE)
@@ -83,7 +84,7 @@ class Divider:
             return known if self._repeats(node, node.body, begin, end, known) else None
         if isinstance(node, Repeat) and (not node.least or node.traits & REFERS):
             return self._of_rounds(node, begin, end, known)
-        return self._of_parts(self._splits.get(node) or self._splits.setdefault(node, _split(node)), 0, begin, end, known)
+        return self._of_parts(self._splits.get(node) or self._splits.setdefault(node, parts_of(node)), 0, begin, end, known)
 
     def _of_parts(self, parts: Split, number: int, begin: int, end: int, known: Spans) -> Spans | None:
         part, rest = parts[number]
@@ -150,7 +151,7 @@ def are_as_in_perl(tree: Node) -> bool:
     """
     if not isinstance(tree, Series) or tree.traits & (SHORTER | MIXED | REFERS):
         return False
-    parts = [_atoms(part) for part, _ in _split(tree)]
+    parts = [_atoms(part) for part, _ in parts_of(tree)]
     atoms = [atom for part in parts for atom in part]
     if not all(isinstance(atom, Chars | Anchor | LookAround) or _first_set(atom) is not None for atom in atoms):
         return False

@@ -102,3 +102,12 @@ def series(*items: Node) -> Series:
 def choice(*branches: Node) -> Node:
     """Return the choice among branches, which prefers the longest match, or the only branch."""
     return branches[0] if len(branches) == 1 else Choice(branches, reduce(combined, [each.traits for each in branches], LONGER))
+
+
+def is_optional(node: Node) -> bool:
+    """Tell whether a node may match without any character."""
+    if isinstance(node, Series | Choice):
+        return (all if isinstance(node, Series) else any)(map(is_optional, node.items))
+    if isinstance(node, Group | Repeat):
+        return (isinstance(node, Repeat) and not node.least) or is_optional(node.body)
+    return not isinstance(node, Chars)

@@ -4,7 +4,7 @@
     '\\mword'     ─▶  '(?=(?<![…])(?=[…]))word'        `regex`: look-around, the edges of words, and back-references
 
 Both libraries try branches and counts in Perl's order.  PostgreSQL instead gives each part in turn its longest or shortest match.  So
-their groups are right only for some patterns (`Pattern.is_chain`, `groups.are_as_in_perl`).
+their groups are right only for some patterns (`Pattern.is_chain`, `groups.are_as_in_perl`, `perl_order`).
 """
 
 import re
@@ -27,8 +27,10 @@ from dsdb.sql.functions.texts.patterns.nodes import (
     Reference,
     Repeat,
     Series,
+    is_optional,
 )
 from dsdb.sql.functions.texts.patterns.options import Options
+from dsdb.sql.functions.texts.patterns.perl_order import finds_same_groups, finds_same_match
 from dsdb.sql.functions.texts.patterns.syntax import Parsed, parse, too_complex
 from dsdb.sql.text.pattern_letters import ASCII
 
@@ -69,14 +71,20 @@ class Pattern(NamedTuple):
 
     @property
     def has_plain_groups(self) -> bool:
-        """Whether DuckDB finds PostgreSQL's first match and its groups, none of which is then NULL.  DuckDB numbers at most nine."""
+        """Whether DuckDB finds PostgreSQL's first match and its groups.  DuckDB numbers at most nine."""
         groups = sum(isinstance(each, Group) for each in _walk(self.parsed.tree))
-        return self.is_for_re2 and self.is_chain and groups == self.parsed.groups <= 9
+        return self.is_for_re2 and groups == self.parsed.groups <= 9 and (self.is_chain or finds_same_groups(self.parsed.tree))
 
     @property
     def is_plain(self) -> bool:
-        """Whether DuckDB's own replacement gives PostgreSQL's result, for which no match may be empty."""
-        return self.is_for_re2 and self.is_chain and any(isinstance(each, Chars) for each in _required(self.parsed.tree))
+        """Whether DuckDB finds all of PostgreSQL's matches, for which none may be empty."""
+        return self.is_for_re2 and not is_optional(self.parsed.tree) and (self.is_chain or finds_same_match(self.parsed.tree))
+
+    @property
+    def skipped_groups(self) -> list[Group]:
+        """The groups that may take no part in a match, and are NULL then."""
+        required = set(_required(self.parsed.tree))
+        return [each for each in _walk(self.parsed.tree) if isinstance(each, Group) and each not in required]
 
 
 def may_be_slow(pattern: str) -> bool:
@@ -144,9 +152,9 @@ def _walk(tree: Node) -> list[Node]:
 
 
 def _required(node: Node) -> Iterator[Node]:
-    """Yield the parts of a chain that every match has."""
+    """Yield the parts of a pattern that every match has."""
     yield node
-    for child in () if isinstance(node, Repeat) and not node.least else _children(node):
+    for child in () if isinstance(node, Choice) or (isinstance(node, Repeat) and not node.least) else _children(node):
         yield from _required(child)
 
 
