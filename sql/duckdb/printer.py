@@ -6,7 +6,7 @@ differently than PostgreSQL.  `query_printer` prints the query around them.
 Invariants:
 - In DuckDB a printed expression has the type that `duckdb_type` returns for its bound type (of a DECIMAL, only the scale).
 - A DECIMAL without precision ("plain") is text in DuckDB.  Comparisons, ORDER BY and DISTINCT use its `numeric_key`,
-  except a comparison with a column of fixed scale (`duckdb_compared`).
+  except a comparison with a column of fixed scale (`duckdb_compared`), and those that estimates decide (`formulas`).
 - The text grows linearly with the tree, however often templates use their operands (`shared_operands`).
 - Printing refuses nothing: the planner gives DuckDB only what it `supports`.
 """
@@ -29,6 +29,17 @@ from dsdb.sql.duckdb.evaluation_order import (
     has_guard,
 )
 from dsdb.sql.duckdb.fast_paths import FAST_PATHS, PLAIN_FAST_PATHS
+from dsdb.sql.duckdb.formulas.decisions import (
+    ROUNDINGS,
+    Fields,
+    JoinComparison,
+    estimated_cast,
+    estimated_comparison,
+    estimated_null_test,
+    estimated_rounding,
+)
+from dsdb.sql.duckdb.formulas.doubles import exact_double
+from dsdb.sql.duckdb.formulas.parts import Leaf
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
@@ -271,6 +282,8 @@ def _render_call(node: Call) -> str:
         return listed
     if all(map(is_constant, nodes)) if _is_plain_call(node) else overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
         return _render_folded(node)
+    if overload.key in ROUNDINGS and (rounded := estimated_rounding(node, render)) is not None:
+        return rounded
     if overload.kind is FunctionKind.SET:
         return _call_sql(node, _render_operands(node, duckdb_sql))
     return with_shared_operands(partial(_call_sql, node), nodes, _render_operands(node, render))
@@ -499,7 +512,7 @@ def _render_parameter(node: Parameter) -> str:
 
 
 def _render_comparison(node: Comparison) -> str:
-    if (faster := _render_json_integer(node)) is not None:
+    if (faster := _render_json_integer(node) or estimated_comparison(node, render)) is not None:
         return faster
     one, other = _comparable(*node.operands, key=_key_for(node.operator))
     return f"({one} {node.operator} {other})"
@@ -600,6 +613,8 @@ def _compacted(choice: str, values: Sequence[Scalar]) -> str:
 
 def _render_cast(node: Cast) -> str:
     [operand] = node.operands
+    if operand.type == NUMERIC and (faster := exact_double(node, render) or estimated_cast(node, render)) is not None:
+        return faster
     return _render_with(partial(duckdb_cast, target=node.type, explicit=node.is_explicit, is_flat=is_flat(operand)), operand)
 
 
@@ -708,14 +723,15 @@ def _is_shared(node: Scalar) -> bool:
 _RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {
     Constant: _render_constant,
     **dict.fromkeys((ColumnRef, CellValue, LetValue), lambda node: node.name),
-    DuckdbText: lambda node: node.text,
+    **dict.fromkeys((DuckdbText, Leaf), lambda node: node.text),
+    Fields: lambda node: node.printed(render),
     Call: _render_call,
     Parameter: _render_parameter,
     And: lambda node: duckdb_connector(node, render),
     Or: lambda node: duckdb_connector(node, render),
     Not: lambda node: f"(NOT {render(node.operands[0])})",
-    Comparison: _render_comparison,
-    IsNull: lambda node: f"({render(node.operands[0])} IS NULL)",
+    **dict.fromkeys((Comparison, JoinComparison), _render_comparison),
+    IsNull: lambda node: estimated_null_test(node, render) or f"({render(node.operands[0])} IS NULL)",
     InList: _render_in,
     Case: _render_case,
     Coalesce: lambda node: _compacted(duckdb_coalesce(node, render), node.operands),

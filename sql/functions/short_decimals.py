@@ -83,6 +83,18 @@ SHORT_MACROS = (
         invoke(lambda w: CASE w WHEN 0 THEN 1e8 WHEN -1 THEN 1e10 WHEN 1 THEN 1e6 WHEN -2 THEN 1e12 END,
             floor((short_lead_of(dx, px) - short_lead_of(dy, py) - 0.5e0) / 20000e0))),
         short_digits(x), short_power(x & 15), short_digits(y), short_power(y & 15)), a, b)""",
+    # What rounding takes from a / b, times b.  The quotient has four times as many digits after the point as `step` has zeros.
+    """quotient_excess(a, b, step) AS invoke(lambda n, d, s: ((n * s % d * s % d * s % d * s + (d >> 1)) % d - (d >> 1))
+        / CAST(s * s AS DOUBLE) / (s * s), CAST(a AS BIGINT), CAST(b AS BIGINT), step)""",
+    # The operands' first digits matter only if the quotient begins with a 1.  They count units of 1 / u.
+    """quotient_step(a, b, u) AS CASE WHEN abs(a / b) BETWEEN 2 AND 9999 THEN 10000 ELSE
+        list_extract(CAST('[1000000, 100000, 10000, 1000, 100]' AS BIGINT[]),
+        CAST(greatest(floor((short_lead_of(a, u) - short_lead_of(b, u) - 0.5e0) / 20000e0) + 3, 0) AS BIGINT)) END""",
+    # The double nearest to (n + c) / d, for integers n and d, or NULL (`dsdb.sql.duckdb.formulas.doubles`).
+    """quotient_nearest(n, d, c) AS invoke(lambda m, e, k, h, high: invoke(lambda head, tail, error:
+        CASE WHEN head + (tail - error) = head + (tail + error) THEN head + (tail + error) END,
+        h, (m - h * high - h * (e - high) + k) / e, abs(h) * 2e-22 + abs(k / e) * 2e-15),
+        n, d, c, CAST(CAST(n / d AS FLOAT) AS DOUBLE), trunc(d / 67108864e0) * 67108864e0)""",
     # With 10^scale added, the digits after the point keep their leading zeros.
     """short_text(a) AS invoke(lambda x: CASE WHEN x & 15 = 0 THEN CAST(x >> 4 AS VARCHAR) ELSE invoke(lambda minus, d, p:
         concat(CASE WHEN minus THEN '-' END, d // p, '.') || substr(CAST(d % p + p AS VARCHAR), 2),
@@ -123,6 +135,11 @@ def _with_forms(text: str, forms: Forms) -> PlainDecimal:
 def long_decimal(text: str) -> PlainDecimal:
     """Note that the values of a plain DECIMAL are rarely short."""
     return _with_forms(text, Forms(None, text, (text,)))
+
+
+def with_short_form(text: str, short: str) -> str:
+    """Note the short form of a plain DECIMAL, unless other calls would then repeat too much."""
+    return text if len(text) > REPEATED_CHARS_MAX else _with_forms(text, Forms(short, text, (text,)))
 
 
 def scale_of(value: Decimal) -> int:

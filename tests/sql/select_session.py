@@ -234,6 +234,8 @@ def _as_blocks_give_it(batch: pa.RecordBatch) -> pa.Table:
 class SelectSession:
     """Runs queries.  An asynchronous context manager."""
 
+    catalog = CATALOG
+
     def __init__(self, limits: DuckdbLimits | None = None, *, has_all: bool = False) -> None:
         self.duckdb = DuckdbRunner(limits or DuckdbLimits(memory_bytes_max=128 << 20, connections=2))
         self.store = LocalStore()
@@ -257,7 +259,7 @@ class SelectSession:
         types = ParameterTypes([type_ for type_, _ in parameters])
         context = BindContext(parameters=types, parameter_count=statement.parameters)
         assert not hasattr(statement.tree, "statement"), "not a query"
-        return plan_select(rewrite(bind_whole_query(statement.tree, CATALOG, 1, context), Assumptions(None), uses_indexes=True))
+        return plan_select(rewrite(bind_whole_query(statement.tree, self.catalog, 1, context), Assumptions(None), uses_indexes=True))
 
     async def query(self, sql: str, *parameters: tuple[SqlType, Datum]) -> list[Row]:
         return (await self.result(sql, *parameters))[1]

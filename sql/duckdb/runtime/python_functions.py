@@ -26,6 +26,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.casts import duckdb_type
 from dsdb.sql.duckdb.jsonb import JSON_MACROS
 from dsdb.sql.errors import ProgramLimitError, SqlError
+from dsdb.sql.functions.aggregates.statistics import SPREAD_MACROS
 from dsdb.sql.functions.arrays.duckdb_calls import ARRAY_MACROS
 from dsdb.sql.functions.decimals import DUCKDB_MACROS
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, PythonUdf, duckdb_message
@@ -46,7 +47,7 @@ ITEM_BYTES = 8
 """Least memory of an array's item."""
 
 _DUCKDB_BOOL = pa.bool8()
-MACROS = {macro.partition("(")[0]: macro for macro in (*DUCKDB_MACROS, *ARRAY_MACROS, *TIME_MACROS, *JSON_MACROS)}
+MACROS = {macro.partition("(")[0]: macro for macro in (*DUCKDB_MACROS, *SPREAD_MACROS, *ARRAY_MACROS, *TIME_MACROS, *JSON_MACROS)}
 """Definitions by name.  A macro calls only earlier ones."""
 _UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
 _MACRO_CALLS = re.compile(rf"\b(invoke|{'|'.join(MACROS)})\(")

@@ -37,7 +37,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions import decimals
-from dsdb.sql.functions.aggregates.statistics import SPREADS, duckdb_exact_spread
+from dsdb.sql.functions.aggregates.statistics import SPREADS, duckdb_exact_spread, moment_count
 from dsdb.sql.functions.numbers.money import DUCKDB_SUM
 from dsdb.sql.functions.sort_keys import duckdb_extreme
 from dsdb.sql.ir.properties import group_aggregates, is_window_call, window_calls
@@ -75,10 +75,11 @@ from dsdb.sql.ir.scalars import (
     is_constant,
 )
 from dsdb.sql.types.builtin.money import MONEY
-from dsdb.sql.types.sql_type import BIGINT, DOUBLE, NUMERIC, SqlType, TypeName
+from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INT, NUMERIC, SqlType, TypeName
 
 with deferrable_imports():
     from dsdb.sql.duckdb.casts import duckdb_type
+    from dsdb.sql.duckdb.formulas.parts import average_of
     from dsdb.sql.duckdb.printer import render
     from dsdb.sql.plan.duckdb_plans.block_rows import block_rows, read_once
 
@@ -248,8 +249,7 @@ class _Splitter:
         if name in ("sum", "avg"):
             return self._of_sum(name, arguments[0], condition, result)
         if name.startswith("EXACT_"):
-            moments = self._part(make_call("MOMENTS", [arguments[0]], None), condition)
-            return duckdb_text(duckdb_exact_spread(name.removeprefix("EXACT_").lower(), f"string_agg({moments}, '')"), result)
+            return self._of_exact_spread(name.removeprefix("EXACT_").lower(), arguments[0], condition)
         if name in SPREADS:
             return self._of_variance(name, arguments[0], condition, result)
         raise _UnsplittableError
@@ -269,8 +269,14 @@ class _Splitter:
         count = self._part(make_call("count", [argument], None), condition)
         if type_.is_float:
             return duckdb_text(f"(sum({total}) / CAST(nullif(sum({count}), 0) AS DOUBLE))", result)
-        sums = decimals.duckdb_sum(total, NUMERIC) if part.type == NUMERIC else f"CAST(sum({total}) AS VARCHAR)"
-        return duckdb_text(decimals.duckdb_quotient(sums, f"sum({count})"), result)
+        sums = decimals.duckdb_sum(total, NUMERIC) if part.type == NUMERIC else f"CAST(sum({total}) AS {duckdb_type(part.type)})"
+        return average_of(duckdb_text(sums, part.type), duckdb_text(f"CAST(sum({count}) AS BIGINT)", BIGINT))
+
+    def _of_exact_spread(self, name: str, argument: Scalar, condition: Scalar | None) -> Scalar:
+        count = self._part(make_call("count", [argument], None), condition)
+        moments = [make_call("MOMENT", [argument, constant(place, INT)], None) for place in range(moment_count(argument.type))]
+        sums = [f"sum({self._part(each, condition)})" for each in moments]
+        return duckdb_text(duckdb_exact_spread(name, argument.type, f"CAST(sum({count}) AS BIGINT)", sums), DOUBLE)
 
     def _of_variance(self, name: str, argument: Scalar, condition: Scalar | None, result: SqlType) -> Scalar:
         parts = {kind: self._part(make_call(kind, [argument], None), condition) for kind in ("count", "avg", "var_pop")}

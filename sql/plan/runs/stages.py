@@ -15,8 +15,10 @@ from dataclasses import replace
 import pyarrow as pa
 
 from dsdb.sql.duckdb.evaluation_order import in_written_order
+from dsdb.sql.duckdb.formulas.offers import with_late_quotients
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.printer import DUCKDB, duckdb_output, duckdb_sql, with_shared_summands
+from dsdb.sql.duckdb.whole_partitions import with_joined_partitions
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.functions import decimals
 from dsdb.sql.ir.evaluate import compile_scalar
@@ -213,7 +215,8 @@ def query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, st
             return replace(node, limit=counted(node.limit, "LIMIT"), offset=counted(node.offset, "OFFSET"))
         return node
 
-    query = transformed(with_parameters(transformed(query, completed), parameters), with_shared_summands)
+    query = with_joined_partitions(with_parameters(transformed(query, completed), parameters))
+    query = transformed(with_late_quotients(query, duckdb_sql), with_shared_summands)
     if isinstance(query, Select) and not query.is_star:
         values = [value if at in encoded else duckdb_text(_typed(value), value.type) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))
