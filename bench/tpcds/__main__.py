@@ -23,13 +23,14 @@ from bench.scale_out.node import url_of
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 from bench.tpcds.answers import Answer, Reference
+from bench.tpcds.averages import AVERAGES
 from bench.tpcds.cluster import Cluster, Cost, copy_kept
 from bench.tpcds.events import SKEWED_EVENTS
 from bench.tpcds.large_joins import LARGE_JOINS
 from bench.tpcds.standard import TPCDS
 from bench.tpcds.suite import Suite
 
-SUITES = {"tpcds": TPCDS, "events": SKEWED_EVENTS, "joins": LARGE_JOINS}
+SUITES = {"tpcds": TPCDS, "events": SKEWED_EVENTS, "joins": LARGE_JOINS, "averages": AVERAGES}
 HEADING = f"{'query':>9} {'all s':>8} {'busiest s':>9} {'sent MB':>8} {'wall s':>8} {'DuckDB s':>8} {'ratio':>6}"
 
 
@@ -170,7 +171,7 @@ def main(
             memory_mib = query_memory or suite.query_memory_mib
             with Cluster(folder / f"nodes-{count}", count, query_memory_mib=memory_mib, is_pinned=is_pinned) as cluster:
                 cluster.start()
-                cluster.load(data, suite.keys)
+                cluster.load(data, suite.keys, suite.plain_columns)
                 click.echo(f"{suite.title} at scale {scale:g}: {cluster.describe()}")
                 if serves:
                     serve(cluster)

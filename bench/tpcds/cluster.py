@@ -9,7 +9,7 @@ import shutil
 import socket
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -61,7 +61,7 @@ def copy_kept(source: Path, target: Path) -> None:
         partial.rename(target)
 
 
-def definition(file: Path, key: str) -> str:
+def definition(file: Path, key: str, plain_columns: Set[str]) -> str:
     """Return the columns and the primary key of the table in a Parquet file."""
 
     def type_of(kind: pa.DataType) -> str:
@@ -69,7 +69,8 @@ def definition(file: Path, key: str) -> str:
             return f"numeric({kind.precision}, {kind.scale})"
         return "text" if kind in (pa.string(), pa.string_view()) else TYPES[kind]
 
-    return ", ".join([*(f"{field.name} {type_of(field.type)}" for field in pq.read_schema(file)), f"PRIMARY KEY ({key})"])
+    columns = [f"{field.name} {'numeric' if field.name in plain_columns else type_of(field.type)}" for field in pq.read_schema(file)]
+    return ", ".join([*columns, f"PRIMARY KEY ({key})"])
 
 
 class Cluster(ExitStack):
@@ -125,7 +126,7 @@ class Cluster(ExitStack):
         cursor = self._connection.execute(statement.encode())
         return cursor.fetchall() if cursor.description else []
 
-    def load(self, data: Path, keys: Mapping[str, str]) -> None:
+    def load(self, data: Path, keys: Mapping[str, str], plain_columns: Set[str] = frozenset()) -> None:
         """Load and analyse the tables that are missing, and wait until the cluster has settled."""
         missing = [table for table in keys if not (self._directory / f"{table}.loaded").exists()]
         if missing:
@@ -133,7 +134,7 @@ class Cluster(ExitStack):
         for table in missing:
             file, begun = data / f"{table}.parquet", time.monotonic()
             self.run(f"DROP TABLE IF EXISTS {table}")
-            self.run(f"CREATE TABLE {table} ({definition(file, keys[table])})")
+            self.run(f"CREATE TABLE {table} ({definition(file, keys[table], plain_columns)})")
             with dsdb.connect(f"dsdb://{self.nodes[0].address}", autocommit=True) as connection:
                 rows = connection.cursor().adbc_ingest(table, reader_of(file), mode="append")
             self.run(f"ANALYZE {table}")

@@ -18,6 +18,8 @@ class Suite(NamedTuple):
     queries: Callable[[Path], Mapping[str, str]]
     """Returns the texts by name.  It may keep what it downloads in the directory."""
     query_memory_mib: int = 1024
+    plain_columns: frozenset[str] = frozenset()
+    """Decimals that dsdb stores as `numeric` without a precision, which DuckDB lacks."""
 
 
 def write_tables(sources: Mapping[str, str], directory: Path) -> None:
