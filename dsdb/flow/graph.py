@@ -49,6 +49,8 @@ SCANNED_ROWS_MIN = 100_000
 """Rows of a scan that are worth another node."""
 RECEIVED_ROWS_MIN = 25_000
 """The same for repartitioned rows, which take longer each."""
+GATEWAY_SHARE = 0.8
+"""The gateway gets less than the others, because it also plans, merges and answers."""
 STAGES_AT_ONCE = 2
 """Stages of one query that run at the same time.  They share the memory and the threads of each node."""
 AVOIDED_S = 10.0
@@ -123,7 +125,9 @@ class GraphRunner:
     def weights(self, workers: Workers) -> dict[NodeId, float]:
         """Return the share of each worker."""
         busy = self._busy_nodes()
-        return {NodeId(node): self.speeds.weight(NodeId(node), is_busy=node in busy) for node in workers.nodes}
+        weights = {NodeId(node): self.speeds.weight(NodeId(node), is_busy=node in busy) for node in workers.nodes}
+        weights[self.router.node_id] *= GATEWAY_SHARE
+        return weights
 
     async def run(
         self,

@@ -10,6 +10,7 @@ Invariants:
 import itertools
 import math
 import statistics
+import zlib
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -39,21 +40,24 @@ class PlacedSpan(NamedTuple):
 
 
 def divide_spans(
-    placed: Sequence[PlacedSpan], split_keys: Sequence[bytes], weights: Mapping[NodeId, float], nodes_max: int, first: NodeId
+    placed: Sequence[PlacedSpan], split_keys: Sequence[bytes], weights: Mapping[NodeId, float], nodes_max: int, gateway: NodeId
 ) -> dict[NodeId, list[Span]]:
     """Return the ascending spans of each node.
 
-    split_keys: a sample of the table's keys; nodes_max: use more only for spans that none of them has; first: prefer it if one suffices.
+    split_keys: a sample of the table's keys; nodes_max: use more only for spans that none of them has; gateway: has other work..
     """
     holders = {node for each in placed for node in each.holders}
     count = min(nodes_max, len(holders))
     total = sum(_sampled(each.span, split_keys) for each in placed)
     pieces = [piece for each in placed for piece in _cut(each, split_keys, math.inf if count < 2 else total / count / PIECES_PER_NODE)]
-    share = total / (sum(weights[node] for node in holders) * count / len(holders)) if holders else 0.0
-    loads: dict[NodeId, float] = {first: 0.0} if count == 1 and first in holders else {}
+    # Different tables go to different nodes, and each to the same ones every time.
+    turn = zlib.crc32(placed[0].span.start) if placed else 0
+    preferred = sorted(holders, key=lambda node: (-weights[node], node == gateway, (node + turn) % (max(holders) + 1)))
+    loads = dict.fromkeys(preferred[:count], 0.0)
+    share = total / (sum(weights[node] for node in loads) or 1.0)
     spans: dict[NodeId, list[Span]] = {}
     for piece, size in sorted(pieces, key=lambda each: -each[1]):
-        able = [node for node in piece.holders if node in loads or len(loads) < count] or piece.holders
+        able = [node for node in piece.holders if node in loads] or piece.holders
         node = min(able, key=lambda node: (loads.get(node, 0.0) + size) / weights[node])
         leader = piece.holders[0]
         if piece.is_led and leader in able and loads.get(leader, 0.0) + size <= share * weights[leader] * LEASEHOLDER_EXCESS:

@@ -161,6 +161,8 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The same query with leaves that only scan and filter, for a local run or a graph of stages.  None: this plan is that already."""
     texts: dict[str, str] = {}
     """As of `LeafPlan`."""
+    memos: dict[str, object] = {}
+    """What the choice of a strategy keeps from one run to the next (`strategy`)."""
 
     def with_leaves(self, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> "SelectPlan":
         """Return the plan, in all its forms, with other leaves that give the same rows.
@@ -168,7 +170,8 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
         keeps_texts: the leaves have the same queries as before.
         """
         plain = None if self.plain is None else self.plain.with_leaves(change, keeps_texts=keeps_texts)
-        return msgspec.structs.replace(self, leaves=tuple(map(change, self.leaves)), plain=plain, texts=self.texts if keeps_texts else {})
+        texts = self.texts if keeps_texts else {}
+        return msgspec.structs.replace(self, leaves=tuple(map(change, self.leaves)), plain=plain, texts=texts, memos={})
 
 
 def plan_select(query: WholeQuery) -> SelectPlan:

@@ -13,13 +13,17 @@ import itertools
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from dsdb.sql.duckdb.large_values import large_values_in_text
+from dsdb.sql.duckdb.printer import duckdb_sql
 from dsdb.sql.ir.relational import Derived, Item, Output, Query, Select, TableInput, filler
+from dsdb.sql.ir.rewriting import column_names, substitute_parameters, with_names
 from dsdb.sql.ir.scalars import Scalar, SortKey
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, EVERYWHERE, ONE_NODE, Distribution, Place, Rows, hashed_by
-from dsdb.sql.plan.exchanges.sizes import SCAN_BYTE_NS, Sizes
+from dsdb.sql.plan.exchanges.sizes import Sizes
 from dsdb.sql.ports.stage_graph import ExchangeKind
 from dsdb.sql.ports.stages import WIDE_BYTES
+from dsdb.sql.resources.worker_thread import are_heavy
 from dsdb.storage.datum import Datum
 
 GATEWAY_ROWS = 1_000.0
@@ -71,11 +75,18 @@ class StageBuilder:
     """The stages and inputs of one query, so far."""
 
     def __init__(
-        self, leaves: Mapping[str, Rows], plans: Iterable[LeafPlan], replicated: frozenset[str], sizes: Sizes, least: Thresholds
+        self,
+        leaves: Mapping[str, Rows],
+        plans: Iterable[LeafPlan],
+        replicated: frozenset[str],
+        sizes: Sizes,
+        least: Thresholds,
+        parameters: Sequence[Datum],
     ) -> None:
         """leaves: the rows of each, divided; replicated: those of which each node has all rows."""
         self.sizes = sizes
         self.least = least
+        self.parameters = parameters
         self.numbers = itertools.count(1)
         """For the names of new columns and items."""
         self.stages: dict[str, PlannedStage] = {}
@@ -86,6 +97,8 @@ class StageBuilder:
         self._leaves = leaves
         self._replicated = replicated
         self._broadcast_leaves: dict[str, Rows] = {}
+        self._sent_leaves: dict[object, Rows] = {}
+        """By their `_signature`."""
 
     # ---- Items and queries ----
 
@@ -138,8 +151,7 @@ class StageBuilder:
         return min(self._sent_leaf_cost(leaf), self.sizes.scan_cost(leaf)) if leaf in self._replicated else self._sent_leaf_cost(leaf)
 
     def _sent_leaf_cost(self, leaf: str) -> float:
-        known = self.sizes.known[leaf]
-        return self.sizes.broadcast_cost(self._leaves[leaf]) + known.rows_read * known.width_bytes * SCAN_BYTE_NS / self.sizes.nodes
+        return self.sizes.broadcast_cost(self._leaves[leaf]) + self.sizes.read_cost(leaf) / self.sizes.nodes
 
     def broadcast_leaf(self, leaf: str) -> Rows:
         """Give each task all rows of a leaf.  A replica is a free broadcast, unless a large scan leaves few rows."""
@@ -153,8 +165,25 @@ class StageBuilder:
         return self._broadcast_leaves[leaf]
 
     def sent_leaf(self, leaf: str) -> Rows:
-        """Give each task all rows of a leaf, from a stage of its own."""
-        return self._exchanged(self._leaves[leaf], ExchangeKind.ALL, EVERYWHERE)
+        """Give each task all rows of a leaf, from a stage of its own, or from that of an equal leaf."""
+        rows, signature = self._leaves[leaf], self._signature(self.scans[leaf].leaf)
+        if (equal := self._sent_leaves.get(signature)) is not None:
+            return self.renamed(equal, dict(zip(rows.columns, equal.columns, strict=True)))
+        self._sent_leaves[signature] = self._exchanged(rows, ExchangeKind.ALL, EVERYWHERE)
+        return self._sent_leaves[signature]
+
+    def _signature(self, leaf: LeafPlan) -> object:
+        """Return a value that is equal for the uses of a table that give the same rows."""
+        names = {name: f"column{position}" for name, position in leaf.columns}
+        given = tuple(map(names.get, self._leaves[leaf.input_name].columns))
+        is_unique = (
+            leaf.has_volatile_filter or self.sizes.key_sources.get(leaf.input_name) or not column_names(leaf.filters) <= names.keys()
+        )
+        if is_unique or None in given or are_heavy(self.parameters):
+            return leaf.input_name
+        filters = [substitute_parameters(with_names(each, names), self.parameters) for each in leaf.filters]
+        with large_values_in_text():
+            return leaf.spans(self.parameters), given, tuple(map(duckdb_sql, filters))
 
     def gathered(self, rows: Rows) -> Rows:
         """Bring all rows to one node."""

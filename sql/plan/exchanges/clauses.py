@@ -24,7 +24,7 @@ from dsdb.sql.plan.exchanges.builder import StageBuilder, after_work
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, ONE_NODE, Distribution, Rows, is_key
 from dsdb.sql.plan.runs.stages import row_count
 from dsdb.sql.types.sql_type import BIGINT, NUMERIC, TypeName
-from dsdb.storage.datum import INT64_MAX, Datum
+from dsdb.storage.datum import INT64_MAX
 
 GROUP_ROWS_MIN = 3
 """Partial aggregates do not pay if a group has fewer rows."""
@@ -43,10 +43,10 @@ class PlannedSelect(NamedTuple):
 class Clauses:
     """Plans the clauses of the SELECTs of one query."""
 
-    def __init__(self, builder: StageBuilder, parameters: Sequence[Datum]) -> None:
+    def __init__(self, builder: StageBuilder) -> None:
         self._builder = builder
         self._sizes = builder.sizes
-        self._parameters = parameters
+        self._parameters = builder.parameters
 
     def plan(self, block: PlannedSelect, first_rows: Scalar | None, *, is_result: bool) -> Rows:
         """Plan a SELECT whose FROM and WHERE are planned.

@@ -83,13 +83,13 @@ def plan_graph(request: GraphRequest) -> PlannedGraph | None:
     tree = transformed(plan.gateway, lambda node: TableInput(node.name, columns[node.name]) if isinstance(node, TableInput) else node)
     sizes = Sizes(plan, tree, request.known, len(request.workers.nodes), request.memory_bytes)
     leaves = {name: Rows(TableInput(name, columns[name]), columns[name], DIVIDED, rows) for name, rows in sizes.leaf_rows.items()}
-    builder = StageBuilder(leaves, plan.leaves, request.workers.replicated, sizes, request.least)
+    builder = StageBuilder(leaves, plan.leaves, request.workers.replicated, sizes, request.least, request.parameters)
 
     def sent(node: Relational) -> Relational:
         is_scan = isinstance(node, TableInput) and node.name in builder.scans
         return builder.sent_leaf(builder.scans[node.name].leaf.input_name).item if isinstance(node, TableInput) and is_scan else node
 
-    gateway = transformed(Planner(tree, builder, request.parameters).gateway_query(), sent)
+    gateway = transformed(Planner(tree, builder).gateway_query(), sent)
     printer = _Printer(request, builder)
     results = tuple(map(printer.exchange, dict.fromkeys(_input_names(gateway))))
     divided = {scan.leaf for stage in printer.stages.values() for scan in stage.scans if scan.is_divided}

@@ -45,7 +45,6 @@ from dsdb.sql.plan.exchanges.clauses import Clauses, PlannedSelect
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, EVERYWHERE, ONE_NODE, Rows, hash_alike, hashed_by
 from dsdb.sql.plan.exchanges.joins import Conjunct, Joins, Operand, pairs_between, with_placed_rows
 from dsdb.sql.types.sql_type import BIGINT
-from dsdb.storage.datum import Datum
 
 CONDITION_SHARE, CONDITIONS_SHARE_MIN = 0.4, 0.05
 """The share of a query's rows that a condition on them is taken to leave, and all conditions together at least."""
@@ -55,12 +54,12 @@ _COMPARED = (SubQueryKind.ANY, SubQueryKind.ALL)
 class Planner:
     """Plans one query."""
 
-    def __init__(self, tree: Query, builder: StageBuilder, parameters: Sequence[Datum]) -> None:
+    def __init__(self, tree: Query, builder: StageBuilder) -> None:
         self._tree = tree
         self._builder = builder
         self._sizes = builder.sizes
         self._joins = Joins(builder)
-        self._clauses = Clauses(builder, parameters)
+        self._clauses = Clauses(builder)
         self._ctes: dict[str, Rows] = {}
         """The rows of the queries of WITH that are stages."""
         self._sub_queries: dict[SubQuery, Scalar] = {}

@@ -23,8 +23,8 @@ STAGE_NS = 6e6
 """The fixed cost of a task: its messages, and DuckDB's planning."""
 SCAN_BYTE_NS, SEND_BYTE_NS = 0.25, 2.0
 """The cost of a byte that a node reads from its own replica, and of one that it sends or receives."""
-JOIN_ROW_NS, BUCKET_ROW_NS = 25.0, 25.0
-"""The cost of a row in a hash join, and in a repartition."""
+TEST_ROW_NS, JOIN_ROW_NS, BUCKET_ROW_NS = 10.0, 25.0, 25.0
+"""The cost of a row in the conditions of a scan, in a hash join, and in a repartition."""
 SPILL_TIMES = 4
 """Rows that do not fit into a node's memory cost so many times as much."""
 MEMORY_PART = 4
@@ -47,6 +47,7 @@ class Sizes:
         self.known = known
         self.nodes = nodes
         self._memory_bytes = memory_bytes
+        self._filtered = {leaf.input_name for leaf in plan.leaves if leaf.filters}
         self.types: dict[str, SqlType] = {}
         """The type of each column, by its DuckDB name."""
         self._leaf_of: dict[str, str] = {}
@@ -144,12 +145,18 @@ class Sizes:
     def scan_cost(self, leaf: str) -> float:
         """Return the cost of reading all rows of a leaf from the node's own replicas, and of joining them."""
         known, rows = self.known[leaf], self.leaf_rows[leaf]
-        return self._with_spilling(known.rows_read * known.width_bytes * SCAN_BYTE_NS + rows * JOIN_ROW_NS, rows * known.width_bytes)
+        return self._with_spilling(self.read_cost(leaf) + rows * JOIN_ROW_NS, rows * known.width_bytes)
+
+    def read_cost(self, leaf: str) -> float:
+        """Return the cost of reading all rows of a leaf, and of testing its conditions in a query of their own."""
+        known = self.known[leaf]
+        tests = STAGE_NS + known.rows_read * TEST_ROW_NS if leaf in self._filtered else 0.0
+        return known.rows_read * known.width_bytes * SCAN_BYTE_NS + tests
 
     def broadcast_cost(self, rows: Rows) -> float:
         """Return the cost of receiving all rows, and of joining them."""
         size_bytes = rows.size * self.width_bytes(rows.columns)
-        return STAGE_NS + self._with_spilling(2 * size_bytes * SEND_BYTE_NS + rows.size * JOIN_ROW_NS, size_bytes)
+        return STAGE_NS / self.nodes + self._with_spilling(2 * size_bytes * SEND_BYTE_NS + rows.size * JOIN_ROW_NS, size_bytes)
 
     def repartition_cost(self, rows: Rows) -> float:
         """Return the cost of sending and receiving a share of the rows, and of joining them."""

@@ -8,7 +8,7 @@ The first that fits:
     RunGraph       the query is too large to gather its tables
     GatherLeaves   leaves filter and aggregate on the nodes that lead their ranges; the gateway's query runs over what they give
 
-The choice depends on the values of parameters and on statistics, so it is made for each run.  A strategy can fail, as it rests on
+The choice depends on the values of parameters and on statistics, so each run makes it.  A strategy can fail, as it rests on
 estimates and on where replicas are.  `GatherLeaves` cannot: it follows ranges that move, and works with nodes of older versions.
 
 Not here: queries over few rows, and the choice between lookups and scans (`tree`).
@@ -21,6 +21,9 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.ir.rewriting import find_nodes
+from dsdb.sql.ir.scalars import Parameter
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf, nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
@@ -31,12 +34,12 @@ from dsdb.sql.plan.runs.stages import leaf_scan, leaf_stage, row_count
 from dsdb.sql.ports.stage_graph import StageGraph, Workers
 from dsdb.sql.ports.stages import ColumnCall, KeyEdge, LeafStage, TableScan
 from dsdb.sql.ports.transactions import StageRunner
-from dsdb.sql.resources.worker_thread import run_in_thread, run_in_thread_if_heavy
+from dsdb.sql.resources.worker_thread import are_heavy, run_in_thread, run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 
 with deferrable_imports():
     from dsdb.sql.plan.exchanges.builder import Thresholds
-    from dsdb.sql.plan.exchanges.printing import GraphRequest, plan_graph
+    from dsdb.sql.plan.exchanges.printing import GraphRequest, PlannedGraph, plan_graph
 
 LOCAL_SPANS_MAX = 16
 """More spans of one table, of keys that were listed, are read where they are led: a local scan asks the leaseholder for each."""
@@ -46,6 +49,8 @@ GATHERED_ROWS_MAX = 50_000
 """Gathering the tables of a query costs less than a graph, if none of them has more rows."""
 GATHERED_SHARE_MAX = 0.5
 """A graph gains nothing over local replicas if one node gets more than this share of the rows in the end."""
+_USES_TIMES, _GRAPH = "uses statement values", "graph"
+"""Keys of `SelectPlan.memos`."""
 
 
 class Distribute(enum.StrEnum):
@@ -103,6 +108,15 @@ class GatherLeaves(msgspec.Struct, frozen=True, kw_only=True, tag="gather"):
 Strategy: TypeAlias = StreamLeaf | RunLocally | RunGraph | GatherLeaves
 
 
+class _GraphMemo(msgspec.Struct):
+    """The last graph of a plan.  Estimating and planning it take as long as a tenth of a large query."""
+
+    inputs: object = None
+    known: dict[str, LeafEstimate] = {}
+    planned_for: object = None
+    planned: "PlannedGraph | None" = None
+
+
 class Strategist(msgspec.Struct, frozen=True):
     """Chooses the strategies for one run.  Its methods raise SqlErrors about the values of parameters, and PortError."""
 
@@ -138,25 +152,47 @@ class Strategist(msgspec.Struct, frozen=True):
             return None
         if not is_forced and max(self._table_rows(plan, scans).values()) <= GATHERED_ROWS_MAX:
             return None
-        known = await run_in_thread_if_heavy(self._estimates, plan, scans)
+        memo = self._memo(plan, scans)
+        known = memo.known = memo.known or await run_in_thread_if_heavy(self._estimates, plan, scans)
         read = [each.rows_read for each in known.values()]
-        is_large = sum(read) >= LARGE_ROWS_MIN or (not is_local and query.plain is None and max(read) > GATHERED_ROWS_MAX)
-        workers = (
-            await self.runner.workers({leaf.input_name: scan for leaf, scan in zip(plan.leaves, scans)}) if is_large or is_forced else None
-        )
+        if not (is_forced or sum(read) >= LARGE_ROWS_MIN or (not is_local and query.plain is None and max(read) > GATHERED_ROWS_MAX)):
+            return None
+        workers = await self._workers(plan, scans)
         if workers is None or (is_local and len(workers.nodes) == 1 and not is_forced):
             return None
-        listed = {leaf.input_name for leaf, scan in zip(plan.leaves, scans) if len(scan.spans) > LOCAL_SPANS_MAX}
-        workers = workers._replace(replicated=workers.replicated - listed)
-        printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, self.parameters, self.statistics_of)
-        least = Thresholds(0, 0) if is_forced else Thresholds()
-        planned = await run_in_thread(
-            plan_graph, GraphRequest(printed, calls, self.parameters, known, workers, self.memory_bytes, least, is_narrow)
-        )
-        if planned is None or (is_local and not is_forced and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read)):
+        if memo.planned_for != (wanted := (workers, is_forced, is_narrow)):
+            printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, self.parameters, self.statistics_of)
+            least = Thresholds(0, 0) if is_forced else Thresholds()
+            request = GraphRequest(printed, calls, self.parameters, known, workers, self.memory_bytes, least, is_narrow)
+            memo.planned, memo.planned_for = await run_in_thread(plan_graph, request), wanted
+        if (planned := memo.planned) is None or (is_local and not is_forced and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read)):
             return None
-        printed = msgspec.structs.replace(plan, gateway=planned.gateway, leaves=(), edges=(), texts={})
+        printed = msgspec.structs.replace(plan, gateway=planned.gateway, leaves=(), edges=(), texts={}, memos={})
         return RunGraph(plan=plan, graph=planned.graph, workers=workers, printed=printed)
+
+    async def _workers(self, plan: SelectPlan, scans: Sequence[TableScan]) -> Workers | None:
+        by_leaf = {leaf.input_name: scan for leaf, scan in zip(plan.leaves, scans)}
+        workers = await self.runner.workers(by_leaf)
+        listed = {name for name, scan in by_leaf.items() if len(scan.spans) > LOCAL_SPANS_MAX}
+        return workers and workers._replace(replicated=workers.replicated - listed)
+
+    def _memo(self, plan: SelectPlan, scans: Sequence[TableScan]) -> "_GraphMemo":
+        """Return what the last run of a plan has found out about its graph, if that had the same values and statistics."""
+        if are_heavy(self.parameters) or self.distribute is Distribute.ALWAYS or any(len(each.spans) > LOCAL_SPANS_MAX for each in scans):
+            return _GraphMemo()
+        trees = [plan.gateway, *[each for leaf in plan.leaves for each in leaf.filters]]
+        if _USES_TIMES not in plan.memos:
+            numbers = [node.number for tree in trees if tree is not None for node in find_nodes(tree, Parameter)]
+            plan.memos[_USES_TIMES] = any(-len(STATEMENT_VALUES) < number <= 0 for number in numbers)
+        values = self.parameters if plan.memos[_USES_TIMES] else self.parameters[: -len(STATEMENT_VALUES)]
+        counted = [
+            (known := self.statistics_of(leaf.table)) and (known.made_us, known.rows, known.sample_rows is None) for leaf in plan.leaves
+        ]
+        # Equal values may have different spellings, such as 1.0 and 1.00.
+        inputs = repr(values), scans, counted, self._table_rows(plan, scans) if None in counted else None
+        if not isinstance(memo := plan.memos.get(_GRAPH), _GraphMemo) or memo.inputs != inputs:
+            memo = plan.memos[_GRAPH] = _GraphMemo(inputs)
+        return memo
 
     async def gather(self, query: SelectPlan) -> GatherLeaves:
         """Plan leaves that run where their ranges are led."""
