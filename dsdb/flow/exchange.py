@@ -12,7 +12,7 @@ Invariants:
 - Rows are dropped when their gateway releases them, and soon after it has stopped running their query or answering.
 """
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from typing import NamedTuple, TypeAlias
 
@@ -39,6 +39,8 @@ with deferrable_imports():
 
 CHECK_S = 5.0
 """Interval at which a node asks gateways whether they still need its rows."""
+JOINED_ROWS, JOINED_BYTES, JOINED_BATCHES = 49_152, 1 << 20, 16
+"""Small batches are joined until they reach one of these."""
 SPREAD_RUN_ROWS = 64
 """So many successive rows that any task may get go to the same one."""
 _SPREAD_STEP = 2_531
@@ -141,17 +143,14 @@ class KeptRows:
 
     async def batches(self, request: FetchRequest) -> AsyncGenerator[pa.RecordBatch, None]:
         """Return a part of the rows, in their order.  Raises KvError, SqlError."""
-        part, table, begin = request.part, self.table(request), 0
-        buckets = await self._buckets(request, part.sql, table) if isinstance(part, Buckets) else None
-        for batch in cut_all(table.to_batches()):
-            rows = batch
-            if isinstance(part, Buckets) and buckets is not None:
-                rows = batch.take(_in_buckets(buckets.slice(begin, len(batch)).to_numpy(), begin, part))
-            elif isinstance(part, Interval):
-                rows = batch.filter(_in_interval(batch.column(part.column), part))
-            begin += len(batch)
-            if len(rows):
-                yield rows
+        part, table = request.part, self.table(request)
+        batches = cut_all(table.to_batches())
+        if isinstance(part, Buckets):
+            batches = _of_buckets(batches, await self._buckets(request, part.sql, table), part)
+        elif isinstance(part, Interval):
+            batches = (batch.filter(_in_interval(batch.column(part.column), part)) for batch in batches)
+        for batch in joined_batches(batches, table.schema):
+            yield batch
             await turn()
 
     async def _buckets(self, request: FetchRequest, sql: str, table: pa.Table) -> pa.ChunkedArray:
@@ -185,6 +184,27 @@ class KeptRows:
                 except RpcError:
                     running = ()
                 self._kept = {key: kept for key, kept in self._kept.items() if key[0] not in asked or key[0] in running}
+
+
+def joined_batches(batches: Iterable[pa.RecordBatch], schema: pa.Schema) -> Iterator[pa.RecordBatch]:
+    """Cast batches to a schema, and join small ones: each batch costs a message, and slows DuckDB down.  None of them is empty."""
+    waiting: list[pa.RecordBatch] = []
+    rows = size_bytes = 0
+    for number, batch in enumerate(batches, 1):
+        waiting.append(batch if batch.schema == schema else batch.cast(schema))
+        rows, size_bytes = rows + len(batch), size_bytes + waiting[-1].get_total_buffer_size()
+        if rows and (rows >= JOINED_ROWS or size_bytes >= JOINED_BYTES or number % JOINED_BATCHES == 0):
+            yield waiting[0] if len(waiting) == 1 else pa.concat_batches(waiting)
+            waiting, rows, size_bytes = [], 0, 0
+    if rows:
+        yield waiting[0] if len(waiting) == 1 else pa.concat_batches(waiting)
+
+
+def _of_buckets(batches: Iterable[pa.RecordBatch], buckets: pa.ChunkedArray, part: Buckets) -> Iterator[pa.RecordBatch]:
+    begin = 0
+    for batch in batches:
+        yield batch.take(_in_buckets(buckets.slice(begin, len(batch)).to_numpy(), begin, part))
+        begin += len(batch)
 
 
 def _in_buckets(buckets: npt.NDArray[np.int16], begin: int, part: Buckets) -> npt.NDArray[np.intp]:

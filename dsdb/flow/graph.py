@@ -49,8 +49,8 @@ SCANNED_ROWS_MIN = 100_000
 """Rows of a scan that are worth another node."""
 RECEIVED_ROWS_MIN = 25_000
 """The same for repartitioned rows, which take longer each."""
-GATEWAY_SHARE = 0.8
-"""The gateway gets less than the others, because it also plans, merges and answers."""
+GATEWAY_ROWS, GATEWAY_SHARE_MIN = 300_000, 0.7
+"""The gateway also plans, merges and answers.  So it scans so many rows less than the others, but at least this part of their share."""
 STAGES_AT_ONCE = 2
 """Stages of one query that run at the same time.  They share the memory and the threads of each node."""
 AVOIDED_S = 10.0
@@ -119,15 +119,13 @@ class GraphRunner:
             holders = sorted([node for node in self._holders(entry) if node in workers.nodes], key=lambda node: (node != first, node))
             if not holders:
                 raise ExchangeBrokenError(f"range {entry.desc.range_id} has left the nodes of the query")
-            found.append(PlacedSpan(span, tuple(holders), holders[0] == first))
+            found.append(PlacedSpan(span, tuple(holders)))
         return found
 
     def weights(self, workers: Workers) -> dict[NodeId, float]:
         """Return the share of each worker."""
         busy = self._busy_nodes()
-        weights = {NodeId(node): self.speeds.weight(NodeId(node), is_busy=node in busy) for node in workers.nodes}
-        weights[self.router.node_id] *= GATEWAY_SHARE
-        return weights
+        return {NodeId(node): self.speeds.weight(NodeId(node), is_busy=node in busy) for node in workers.nodes}
 
     async def run(
         self,
@@ -327,9 +325,9 @@ class _GraphRun:
 
     async def _divided(self, scan: ScanInput) -> dict[NodeId, list[Span]]:
         placed = await self._runner.placed(scan.scan.spans, self._workers)
-        return divide_spans(
-            placed, self._graph.split_keys[scan.leaf], self._weights, self._tasks_for(scan.rows, SCANNED_ROWS_MIN), self._own
-        )
+        share = max(1 - GATEWAY_ROWS * len(self._weights) / (scan.rows + 1), GATEWAY_SHARE_MIN)
+        weights = {**self._weights, self._own: self._weights[self._own] * share}
+        return divide_spans(placed, self._graph.split_keys[scan.leaf], weights, self._tasks_for(scan.rows, SCANNED_ROWS_MIN), self._own)
 
     def _tasks_for(self, rows: float, rows_min: int) -> int:
         return len(self._weights) if self._graph.is_forced else max(math.floor(rows / rows_min), 1)

@@ -1,6 +1,6 @@
 """Divides the work of a stage among nodes: the spans of its scans, and the buckets of its repartitions.
 
-    ranges of a table ─ cut the heavy ones at sampled keys ─▶ pieces ─▶ each to a node with a replica, until that has its share
+    each range to its leaseholder ─▶ move rows to other replicas until the loads are even ─▶ cut the ranges at sampled keys
 
 Invariants:
 - Each key of the spans goes to exactly one node.
@@ -8,10 +8,10 @@ Invariants:
 """
 
 import itertools
-import math
 import statistics
 import zlib
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -19,10 +19,10 @@ from dsdb.kv.ids import NodeId
 from dsdb.sql.ports.stage_graph import BUCKETS
 from dsdb.storage.keys import Span
 
-PIECES_PER_NODE = 4
-"""Ranges are cut until each node gets at least about so many pieces.  More would even the shares out, but each costs a message."""
-LEASEHOLDER_EXCESS = 1.05
-"""The leaseholder reads a piece without asking anybody, so it gets up to this much of its share before the others."""
+UNEVEN_SHARE = 0.06
+"""Loads may differ by this part of a node's share.  Each further piece of a range costs a message, and copies two blocks."""
+ROUNDS_MAX = 8
+"""Passes over the ranges that even the loads out."""
 SLOW_TIMES = (2.0, 4.0)
 """A node that takes so many times as long as the others gets half of their share, or a quarter."""
 SMOOTHING = 0.2
@@ -32,11 +32,10 @@ TIMED_S = 0.05
 
 
 class PlacedSpan(NamedTuple):
-    """A span within one range.  holders: the nodes that may read it, the leaseholder first if it is among them."""
+    """A span within one range.  holders: the nodes that may read it; first its leaseholder, which need not ask anybody for that."""
 
     span: Span
     holders: tuple[NodeId, ...]
-    is_led: bool
 
 
 def divide_spans(
@@ -44,41 +43,41 @@ def divide_spans(
 ) -> dict[NodeId, list[Span]]:
     """Return the ascending spans of each node.
 
-    split_keys: a sample of the table's keys; nodes_max: use more only for spans that none of them has; gateway: has other work..
+    split_keys: a sample of the table's keys; nodes_max: use more only for spans that none of them has; gateway: has other work.
     """
     holders = {node for each in placed for node in each.holders}
-    count = min(nodes_max, len(holders))
-    total = sum(_sampled(each.span, split_keys) for each in placed)
-    pieces = [piece for each in placed for piece in _cut(each, split_keys, math.inf if count < 2 else total / count / PIECES_PER_NODE)]
     # Different tables go to different nodes, and each to the same ones every time.
     turn = zlib.crc32(placed[0].span.start) if placed else 0
-    preferred = sorted(holders, key=lambda node: (-weights[node], node == gateway, (node + turn) % (max(holders) + 1)))
-    loads = dict.fromkeys(preferred[:count], 0.0)
-    share = total / (sum(weights[node] for node in loads) or 1.0)
+    chosen = sorted(holders, key=lambda node: (-weights[node], node == gateway, (node + turn) % (max(holders) + 1)))[:nodes_max]
+    able = [[node for node in each.holders if node in chosen] or list(each.holders[:1]) for each in placed]
+    keys = [split_keys[bisect_right(split_keys, each.span.start) : bisect_left(split_keys, each.span.end)] for each in placed]
     spans: dict[NodeId, list[Span]] = {}
-    for piece, size in sorted(pieces, key=lambda each: -each[1]):
-        able = [node for node in piece.holders if node in loads] or piece.holders
-        node = min(able, key=lambda node: (loads.get(node, 0.0) + size) / weights[node])
-        leader = piece.holders[0]
-        if piece.is_led and leader in able and loads.get(leader, 0.0) + size <= share * weights[leader] * LEASEHOLDER_EXCESS:
-            node = leader
-        loads[node] = loads.get(node, 0.0) + size
-        spans.setdefault(node, []).append(piece.span)
+    for each, inside, counts in zip(placed, keys, _even_counts([len(inside) + 1 for inside in keys], able, weights)):
+        bounds, begin = [each.span.start, *inside, each.span.end], 0
+        for node, count in counts.items():
+            spans.setdefault(node, []).append(Span(bounds[begin], bounds[begin + count]))
+            begin += count
     return {node: _joined(sorted(own)) for node, own in sorted(spans.items())}
 
 
-def _sampled(span: Span, split_keys: Sequence[bytes]) -> float:
-    """Return the weight of a span.  One without sampled keys may have rows too."""
-    return bisect_left(split_keys, span.end) - bisect_right(split_keys, span.start) + 0.5
+def _even_counts(sizes: Sequence[int], able: Sequence[Sequence[NodeId]], weights: Mapping[NodeId, float]) -> list[dict[NodeId, int]]:
+    """Divide the units of each span among the nodes that are able to read it."""
+    counts = [{**dict.fromkeys(nodes, 0), nodes[0]: size} for size, nodes in zip(sizes, able)]
+    loads: Counter[NodeId] = Counter()
+    for own in counts:
+        loads.update(own)
+    tolerance = UNEVEN_SHARE * sum(sizes) / (sum(weights[node] for node in loads) or 1.0)
 
+    def level(node: NodeId) -> float:
+        return loads[node] / weights[node]
 
-def _cut(placed: PlacedSpan, split_keys: Sequence[bytes], size_max: float) -> list[tuple[PlacedSpan, float]]:
-    """Cut a span into pieces of equal weight.  Return each with that."""
-    span, size = placed.span, _sampled(placed.span, split_keys)
-    inside = split_keys[bisect_right(split_keys, span.start) : bisect_left(split_keys, span.end)]
-    count = max(min(math.ceil(size / size_max), len(inside) + 1), 1)
-    bounds = [span.start, *[inside[at * len(inside) // count] for at in range(1, count)], span.end]
-    return [(placed._replace(span=Span(start, end)), size / count) for start, end in itertools.pairwise(bounds)]
+    for own in counts * ROUNDS_MAX:
+        giver, taker = max([node for node in own if own[node]], key=level), min(own, key=level)
+        if (excess := level(giver) - level(taker)) > tolerance:
+            moved = min(round(excess / (1 / weights[giver] + 1 / weights[taker])), own[giver])
+            own[giver], own[taker] = own[giver] - moved, own[taker] + moved
+            loads.update({giver: -moved, taker: moved})
+    return [{node: count for node, count in own.items() if count} for own in counts]
 
 
 def _joined(spans: Sequence[Span]) -> list[Span]:

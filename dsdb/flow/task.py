@@ -18,7 +18,7 @@ from functools import partial
 import msgspec
 import pyarrow as pa
 
-from dsdb.flow.exchange import FetchRequest, KeptRows, QueryId, decode_rows, encode_rows
+from dsdb.flow.exchange import FetchRequest, KeptRows, QueryId, decode_rows, encode_rows, joined_batches
 from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.flow.local_scan import LocalReader
 from dsdb.flow.scanning import input_table
@@ -26,6 +26,7 @@ from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.rpc import Method, MethodKind, RpcError
+from dsdb.scheduler import turn
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.duckdb.runtime.spool import Spool, SpoolPart
 from dsdb.sql.errors import SqlError
@@ -201,10 +202,14 @@ class _Task:
 
     async def _query(self, tables: Mapping[str, pa.Table], result: SpoolPart, schema: pa.Schema) -> None:
         begun = time.perf_counter()
-        found = await self._duckdb.run(self._stage.sql, {**tables, **self._beside}, is_bounded=True, functions=self._stage.functions)
-        self._engine_s += time.perf_counter() - begun
-        for batch in found.to_batches():
-            await result.add(batch if batch.schema == schema else batch.cast(schema))
+        if self._stage.is_scan:
+            found = tables[self._stage.scans[0].table_name].select(schema.names)
+        else:
+            found = await self._duckdb.run(self._stage.sql, {**tables, **self._beside}, is_bounded=True, functions=self._stage.functions)
+            self._engine_s += time.perf_counter() - begun
+        for batch in joined_batches(found.to_batches(), schema):
+            await result.add(batch)
+            await turn()
 
     # ---- Inputs ----
 
@@ -213,7 +218,7 @@ class _Task:
         inputs: dict[str, JoinInput] = {}
         for exchange, wanted in zip(self._stage.exchanges, self._request.inputs, strict=True):
             table, moved_bytes = await self._runner.receive(wanted, self._spool)
-            inputs[exchange.name] = JoinInput(table=table)
+            inputs[exchange.name] = JoinInput(table=table, is_restricted=exchange.kind is ExchangeKind.ALL)
             self._moved_bytes += moved_bytes
             self._received_rows += len(table)
         for scan in self._stage.scans:

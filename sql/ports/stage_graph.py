@@ -105,6 +105,8 @@ class Stage(msgspec.Struct, frozen=True, kw_only=True):
     """The column of its rows by which a reader repartitions them in order."""
     rows: float = 0.0
     """Expected rows."""
+    is_scan: bool = False
+    """Whether its query only returns columns of its first scan, and so need not run."""
 
 
 class StageGraph(NamedTuple):

@@ -26,7 +26,7 @@ def keys_in(spans: Sequence[Span]) -> list[int]:
 
 
 def shares_of_one_range(weights: Mapping[NodeId, float], nodes_max: int = 3) -> dict[NodeId, int]:
-    divided = divide_spans([PlacedSpan(span(0, 240), (ONE, TWO, THREE), True)], EVERY_KEY, weights, nodes_max, TWO)
+    divided = divide_spans([PlacedSpan(span(0, 240), (ONE, TWO, THREE))], EVERY_KEY, weights, nodes_max, TWO)
     return {node: len(keys_in(spans)) for node, spans in divided.items()}
 
 
@@ -34,7 +34,7 @@ def shares_of_one_range(weights: Mapping[NodeId, float], nodes_max: int = 3) -> 
 def test_each_key_goes_to_one_node_that_has_it(data: st.DataObject, bounds: set[int], sampled: list[int], nodes_max: int) -> None:
     holders = st.lists(st.sampled_from(NODES), min_size=1, max_size=3, unique=True).map(tuple)
     spans = [span(*pair) for pair in itertools.pairwise(sorted(bounds)) if data.draw(st.booleans())]
-    placed = [PlacedSpan(each, data.draw(holders), data.draw(st.booleans())) for each in spans]
+    placed = [PlacedSpan(each, data.draw(holders)) for each in spans]
     weights = {node: data.draw(WEIGHTS) for node in NODES}
     divided = divide_spans(placed, [bytes([key]) for key in sorted(sampled)], weights, nodes_max, ONE)
     assert sorted(key for own in divided.values() for key in keys_in(own)) == keys_in(spans)
@@ -50,8 +50,8 @@ def test_the_replicas_of_one_range_share_it_by_their_weights() -> None:
     assert shares[ONE] <= 40 < 90 <= min(shares[TWO], shares[THREE])
 
 
-def test_a_small_scan_stays_at_the_gateway() -> None:
-    assert shares_of_one_range(dict.fromkeys(NODES, 1.0), nodes_max=1) == {TWO: 240}
+def test_a_small_scan_goes_to_one_node_that_is_not_the_gateway() -> None:
+    assert shares_of_one_range(dict.fromkeys(NODES, 1.0), nodes_max=1) in ({ONE: 240}, {THREE: 240})
 
 
 @given(st.lists(WEIGHTS, min_size=1, max_size=100))

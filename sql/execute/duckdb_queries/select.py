@@ -234,9 +234,9 @@ class QueryRun(msgspec.Struct, eq=False):
                 tries += 1
                 self.report.broken.append(str(error))
             except SqlError as error:
-                if not error.sqlstate.startswith(_VALUE_ERRORS) or error.context is not None:
+                if not (error.sqlstate.startswith(_VALUE_ERRORS) or isinstance(error, OutOfMemoryError)) or error.context is not None:
                     raise
-                # A stage may compute a value that the whole query would not have needed.
+                # A stage may compute a value that the whole query does not need, and only the gateway keeps long ones out of DuckDB.
                 is_narrow, tries = False, tries if is_narrow and isinstance(error, NumericOutOfRangeError) else GRAPH_TRIES
             self.report.stages.clear()
             graph = await self.strategist.graph(plan, is_narrow=is_narrow) if tries < GRAPH_TRIES else None

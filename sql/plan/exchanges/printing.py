@@ -166,6 +166,9 @@ class _Printer:
             beside=tuple([SideTable(name, streamed(table)) for name, table in large_values.items()]),
             functions=functions_in(sql),
             rows=planned.rows.size,
+            is_scan=(leaf := builder.leaf_of(planned.rows.item)) is not None
+            and not leaves[leaf].filters
+            and not self._request.calls.get(leaf),
         )
 
     def _own_edges(self, query: Query, uses: Mapping[str, int]) -> list[KeyEdge]:
@@ -213,7 +216,8 @@ def _columns_of(tables: Iterable[TableInput]) -> list[str]:
 def _bucket_sql(planned: PlannedExchange, keys: Sequence[str]) -> str:
     """Print the query for the bucket of each row.  Integers of all widths have the same hash."""
     typed = [f"CAST({text} AS {'BIGINT' if key.type.is_integer else duckdb_type(key.type)})" for key, text in zip(planned.keys, keys)]
-    bucket = f"hash({', '.join(typed)}) % {BUCKETS}"
+    # DuckDB's hash tables use the first hash, and would get very slow if the rows of a task agreed in some of its bits.
+    bucket = f"hash(hash({', '.join(typed)})) % {BUCKETS}"
     if planned.hot is not None:
         # No row matches a NULL, so the other side needs no copies for it.
         values = [value for value in planned.hot.values if value is not None or planned.hot.is_spread]
