@@ -196,7 +196,8 @@ class _Splitter:
     def __init__(self, block: Select, columns: frozenset[str], numbers: Iterator[int], disjoint: Scalar | None) -> None:
         self._block = block
         self._columns = columns
-        self._disjoint = disjoint
+        # Parts that are finer than the groups may each count the same value.
+        self._disjoint = disjoint if all(isinstance(key, ColumnRef) for key in block.group) else None
         self._numbers = numbers
         self._known: dict[str, str] = {}
         """Names of partial aggregates and distinct values, by their text."""
@@ -209,6 +210,8 @@ class _Splitter:
         if block.distinct_on:
             raise _UnsplittableError
         final = block.with_results(lambda value: rewritten(value, self._final))
+        if self._distinct is not None and self._disjoint is not None:
+            return _Splitter(block, self._columns, self._numbers, None).split()
         self._check(groups, final.results)
         keys = (*groups.values(), *filter(None, [self._distinct]))
         return final, replace(block.only_rows(outputs_of(groups | self._outputs)), group=keys)
