@@ -18,7 +18,7 @@ import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -27,14 +27,13 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.flow.exchange import RELEASE, Buckets, FetchRequest, Interval, Part, Queries, QueryId, Release, decode_rows, encode_rows
-from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans
 from dsdb.flow.task import RETURNED_BYTES_MAX, RUN_TASK, TaskInput, TaskReply, TaskRequest, TaskRunner, duckdb_version
 from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.large_imports import deferrable_imports
 from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, Peers, RpcError
-from dsdb.sql.errors import InternalError
+from dsdb.sql.errors import InternalError, SqlError
 from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind, ScanInput, SortColumn, Stage, StageGraph, Workers
 from dsdb.sql.ports.stages import StageReport, TableScan
 from dsdb.sql.ports.transactions import ExchangeBrokenError
@@ -44,6 +43,8 @@ from dsdb.txn import StageTransaction
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans
 
 SCANNED_ROWS_MIN = 100_000
 """Rows of a scan that are worth another node."""
@@ -82,13 +83,17 @@ class GraphRunner:
         self.router = router
         self.peers = peers
         self.tasks = tasks
-        self.speeds = NodeSpeeds()
         self._clock = clock
         self._nodes = nodes
         self._busy_nodes = busy_nodes
         self._numbers = itertools.count(1)
         self._running: set[QueryId] = set()
         self._avoided_until: dict[NodeId, float] = {}
+
+    @cached_property
+    def speeds(self) -> NodeSpeeds:
+        """How fast each node has lately been."""
+        return NodeSpeeds()
 
     async def workers(self, scans: Mapping[str, TableScan]) -> Workers | None:
         """Return the nodes for a query; see `dsdb.sql.ports.transactions.StageRunner.workers`.  Raises KvError."""
@@ -145,7 +150,7 @@ class GraphRunner:
         self._running.add(query)
         try:
             results = await run.results(given)
-        except Exception as error:
+        except (KvError, RpcError, SqlError, ExchangeBrokenError) as error:
             await txn.confirm_intents()
             if isinstance(error, KvError | RpcError):
                 raise await self._port_error(error, spans, txn) from error

@@ -30,7 +30,6 @@ from dsdb.scheduler import turn
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.duckdb.runtime.spool import Spool, SpoolPart
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, filtered_rows, transfer_keys, with_key_bounds
 from dsdb.sql.ports.stage_graph import ExchangeKind, ScanInput, Stage
 from dsdb.sql.ports.stages import FragmentCounts, TableScan
 from dsdb.sql.resources.memory_budget import BufferSize, tied
@@ -40,9 +39,10 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 
 with deferrable_imports():
-    import duckdb
+    import duckdb as duckdb_package
 
     from dsdb.sql.duckdb.runtime.column_calls import with_calls
+    from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, filtered_rows, transfer_keys, with_key_bounds
 
 MEMORY_PART = 4
 """A slice of the divided scans, all other inputs, and the result may each take this part of the memory for queries."""
@@ -96,7 +96,7 @@ Fetch = Callable[[NodeId, FetchRequest], AsyncGenerator[bytes, None]]
 
 def duckdb_version() -> str:
     """Return the version of this node's DuckDB."""
-    return str(duckdb.__version__)
+    return str(duckdb_package.__version__)
 
 
 class TaskRunner:

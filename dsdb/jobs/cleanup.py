@@ -30,6 +30,7 @@ from dsdb.jobs.version_tokens import SWEEP_INTERVAL_S, sweep_tokens
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.ranges import Router
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog, IndexGarbage
@@ -37,10 +38,12 @@ from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
-from dsdb.sql.rows.staged_import import delete_import, staged_imports
 from dsdb.storage.keys import Span, index_prefix, prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.txn import TransactionFactory
+
+with deferrable_imports():
+    from dsdb.sql.rows.staged_import import delete_import, staged_imports
 
 log = logging.getLogger("dsdb.jobs")
 

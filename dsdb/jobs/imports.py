@@ -17,15 +17,18 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.kv.ids import NodeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.claims import Heartbeat
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, put_job, schema_job, schema_jobs
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import ImportEnd, JobInfo, RefusedError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction
-from dsdb.sql.rows.staged_import import StagedImport, delete_import, staged_import, staged_imports
 from dsdb.storage.keys import decode_id, prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.txn import TransactionFactory
+
+with deferrable_imports():
+    from dsdb.sql.rows.staged_import import StagedImport, delete_import, staged_import, staged_imports
 
 BEAT_S = 2.0
 """Time between two heartbeats of a node's imports.  A cancellation may take as long."""

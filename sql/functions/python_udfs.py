@@ -14,6 +14,7 @@ Not here: registering UDFs with DuckDB, and converting arrays (`dsdb.sql.duckdb.
 """
 
 import json
+import re
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
@@ -39,6 +40,12 @@ class PythonUdf(msgspec.Struct, frozen=True):
 
 PYTHON_UDFS: dict[str, PythonUdf] = {}
 """All UDFs by their name in DuckDB.  Nodes send each other SQL with these names, so a name never changes its meaning."""
+_UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
+
+
+def udfs_in(sql: str) -> frozenset[str]:
+    """Return the names of the UDFs that a query calls.  A stage from another node has only its text."""
+    return frozenset(_UDF_CALLS.findall(sql))
 
 
 def duckdb_message(error: SqlError) -> str:

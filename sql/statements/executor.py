@@ -73,7 +73,6 @@ from dsdb.sql.session.state.result import Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.discard import drop_temporary
-from dsdb.sql.statements.old_catalog import confirm_catalog
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
@@ -95,6 +94,7 @@ with deferrable_imports():
     from dsdb.sql.statements.executemany import may_run_together
     from dsdb.sql.statements.explain import with_whole_time
     from dsdb.sql.statements.nested.procedure_run import ProcedureRun
+    from dsdb.sql.statements.old_catalog import confirm_catalog
     from dsdb.sql.statements.transactions.numeric_reruns import needs_wide_numerics, turned_on
 
 ATTEMPTS_MAX = 20

@@ -34,7 +34,7 @@ from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
 from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Operator, Replanned, Scan, Subplan
-from dsdb.sql.plan.runs.strategy import Strategy
+from dsdb.sql.plan.strategy import Strategy
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution, Plan

@@ -28,9 +28,10 @@ from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.duckdb.runtime import query_runner
 from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans
 from dsdb.sql.execute.operators import bulk_limits, scans
+from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.exchanges import printing, sizes
-from dsdb.sql.plan.runs import late_materialisation, semi_joins, strategy, text_codes
+from dsdb.sql.plan.runs import late_materialisation, semi_joins, text_codes
 from dsdb.sql.plan.tree import scans as planned_scans
 from dsdb.sql.ports.stages import TableScan
 from dsdb.storage.columnar.caches import column_cache

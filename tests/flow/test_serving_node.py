@@ -27,5 +27,6 @@ def test_the_other_voters_are_asked_for_the_leader(hints: dict[int, StoreId | No
 
     parts: Any = SimpleNamespace(try_serve=lambda _: DescribeReply(RANGE, None), call=call, now=lambda: 0.0)
     router = Router(node_id=NodeId(1), local=parts, peers=parts, clock=parts)
-    unused: dict[str, Any] = dict.fromkeys(("peers", "runner", "clock", "leaders", "local_reader", "joiner", "machines", "is_outdated"))
+    unused: dict[str, Any] = dict.fromkeys(("peers", "runner", "clock", "leaders", "local_reader", "graphs"))
+    unused["nodes"] = SimpleNamespace(machines=None, is_outdated=None)
     assert trio.run(Gatherer(router=router, **unused).serving_node, router.cache.update(RANGE)) == serving

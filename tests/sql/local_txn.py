@@ -62,6 +62,7 @@ from dsdb.storage.keys import EVERYTHING, Span, point_span
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.storage.versions import View, decode_version
 from dsdb.storage.wanted_columns import WantedColumns
+from tests.sql.local_graphs import LocalGraphs
 
 BATCH_ROWS = 16_384
 
@@ -489,12 +490,13 @@ def _leaf_duckdb() -> tuple[duckdb.DuckDBPyConnection, DuckdbFunctions]:
     return connection, DuckdbFunctions(connection)
 
 
-class LocalRunner:
+class LocalRunner(LocalGraphs):
     """Implements `StageRunner`: scans the store directly, and runs a stage's SQL in a DuckDB database apart from the gateway's."""
 
     node_id = 1
 
     def __init__(self, runner: DuckdbRunner | None = None) -> None:
+        super().__init__(runner)
         self.duckdb = runner
         self.stages: list[LeafStage] = []
         self.connection, self.functions = _leaf_duckdb()

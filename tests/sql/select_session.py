@@ -25,7 +25,7 @@ from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
 from dsdb.sql.plan.rewrites.rules import rewrite
-from dsdb.sql.plan.runs.strategy import Strategist
+from dsdb.sql.plan.strategy import Distribute, Strategist
 from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row, primary_key, rows_of
@@ -50,6 +50,7 @@ from dsdb.sql.types.sql_type import (
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_codec import decode_batches
+from tests.sql.local_graphs import LocalGraphs
 from tests.sql.local_txn import LocalStore, LocalTransaction
 
 NOW = 1_700_000_000_000_000
@@ -164,14 +165,14 @@ class FixedCatalog:
 CATALOG = FixedCatalog(USERS, ORDERS, KINDS, EMPTY)
 
 
-class TwoNodeRunner:
-    """Implements `StageRunner` for two nodes: one has the odd rows, the other the even ones.  has_all: this node has all rows too."""
+class TwoNodeRunner(LocalGraphs):
+    """Implements `StageRunner`.  Of a leaf, one node has the odd rows and another the even ones.  has_all: this node has all rows too."""
 
     node_id = 1
 
     def __init__(self, duckdb: DuckdbRunner, *, has_all: bool = False) -> None:
+        super().__init__(duckdb, has_all=has_all)
         self._duckdb = duckdb
-        self._has_all = has_all
         self.read = 0
         """Number of scans that read local replicas."""
         self.stages: list[LeafStage] = []
@@ -236,7 +237,8 @@ class SelectSession:
 
     catalog = CATALOG
 
-    def __init__(self, limits: DuckdbLimits | None = None, *, has_all: bool = False) -> None:
+    def __init__(self, limits: DuckdbLimits | None = None, *, has_all: bool = False, distribute: Distribute = Distribute.AUTO) -> None:
+        self.distribute = distribute
         self.duckdb = DuckdbRunner(limits or DuckdbLimits(memory_bytes_max=128 << 20, connections=2))
         self.store = LocalStore()
         self.runner = TwoNodeRunner(self.duckdb, has_all=has_all)
@@ -267,7 +269,8 @@ class SelectSession:
     async def result(self, sql: str, *parameters: tuple[SqlType, Datum]) -> tuple[SelectPlan, list[Row]]:
         plan = self.plan(sql, parameters)
         values = [*(value for _, value in parameters), NOW, SESSION]
-        result = await QueryRun(values, self.store.begin(), self.runner, self.duckdb).result(plan)  # type: ignore[arg-type]
+        run = QueryRun(values, self.store.begin(), self.runner, self.duckdb, distribute=self.distribute)  # type: ignore[arg-type]
+        result = await run.result(plan)
         rows: list[Row] = []
         assert result.batches is not None
         async for batch in result.batches:
@@ -276,7 +279,7 @@ class SelectSession:
 
     async def explain(self, sql: str, *parameters: tuple[SqlType, Datum]) -> list[str]:
         values = [*(value for _, value in parameters), NOW, SESSION]
-        strategy = await Strategist(values, self.runner).choose(self.plan(sql, parameters))  # type: ignore[arg-type]
+        strategy = await Strategist(values, self.runner, distribute=self.distribute).choose(self.plan(sql, parameters))  # type: ignore[arg-type]
         return text_lines(await explain_stages(strategy, values, self.runner))  # type: ignore[arg-type]
 
 

@@ -4,40 +4,36 @@ A script has blocks: lines of SQL (or of prose, after `#`), `---`, the expected 
 `explain SQL` prints the stages.  `param TYPE TEXT` before the SQL sets a parameter.
 """
 
-import contextlib
 import os
 import pathlib
 from collections.abc import Sequence
 from typing import ClassVar
 
-import msgspec
-import pyarrow as pa
-import pyarrow.compute as pc
 import pytest
 import trio
 
-from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.flow import task
 from dsdb.sql.errors import SqlError
-from dsdb.sql.plan.duckdb_plans.partial import Partitioning
-from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.runs import distributed_joins, strategy
-from dsdb.sql.ports.stages import PartitionOrder
-from dsdb.sql.statistics.table import serialize_table
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
+from dsdb.sql.plan.exchanges.sizes import Sizes
+from dsdb.sql.plan.strategy import Distribute
+from dsdb.sql.ports.stage_graph import ExchangeKind, StageGraph
 from dsdb.sql.types import sql_type
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import datums_to_arrow
-from tests.sql.select_session import ROWS, SelectSession, shown
+from tests.sql.select_session import SelectSession, shown
 
-DRIVEN_MIN = {"select_joined_groups": 12}
-MET_MIN = {"select_joined_groups": 8}
-PARTED_MIN = {"select_windows": 11}
+WITHOUT_GRAPHS = ("select_explain", "select_float_overflow")
+"""These only print plans, or read no table."""
+WAYS = {"broadcasts": 0.0, "repartitions": 1e30, "replicas": 1e9}
+"""How the tasks of a graph get the other side of a join, each with the cost of a broadcast that makes the planner choose it."""
+EXCHANGING_MIN = {
+    ("select_joined_groups", "broadcasts"): 12,
+    ("select_joined_groups", "repartitions"): 8,
+    ("select_windows", "repartitions"): 11,
+}
 
 SCRIPTS = sorted((pathlib.Path(__file__).parent / "testdata").glob("select_*.txt"))
-
-
-class AsScriptedError(Exception):
-    """The query cannot run in this way, so it would only repeat `test_script`."""
 
 
 class Session(SelectSession):
@@ -67,82 +63,27 @@ def test_script_at_a_node_with_all_rows(path: pathlib.Path) -> None:
     assert trio.run(_replay, text, True) == text
 
 
-@pytest.mark.parametrize("place", [0, -1])
-@pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_script_with_broadcast_joins(path: pathlib.Path, place: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """place: index of the leaf that the others are sent to, among those possible."""
-    driven = []
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("path", [path for path in SCRIPTS if path.stem not in WITHOUT_GRAPHS], ids=lambda path: path.stem)
+def test_script_as_graphs_of_stages(path: pathlib.Path, way: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """All queries run on three nodes.  Their plans, which `explain` prints, are not compared."""
 
-    def drive(plan: SelectPlan, parameters: object, runner: object, statistics_of: object) -> SelectPlan:
-        plain = plan.plain or plan
-        found = [plain.broadcasts.by(leaf.input_name) for leaf in plain.leaves] if plain.broadcasts is not None else []
-        plans = [one for one in found if one is not None]
-        if not plans:
-            raise AsScriptedError
-        driven.append(plans[place])
-        return plans[place]
+    async def main(text: str) -> list[StageGraph]:
+        async with Session(has_all=way == "replicas", distribute=Distribute.ALWAYS) as session:
+            for block in text.strip("\n").split("\n\n"):
+                command = block.partition("\n---")[0]
+                if _sql(command)[0] and not _sql(command)[0].startswith("explain "):
+                    assert "\n".join([command, "---", *await _run(session, command)]) == block
+            return session.runner.graphs
 
-    monkeypatch.setattr(strategy, "plan_distributed", drive)
-    text = path.read_text()
-    assert trio.run(_replay_other_ways, text) == text
-    assert len(driven) >= DRIVEN_MIN.get(path.stem, 0)
-
-
-@pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_script_with_repartitioned_joins(path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    met = []
-
-    def meet(plan: SelectPlan, parameters: object, runner: object, statistics_of: object) -> SelectPlan:
-        plain = plan.plain or plan
-        for name in [leaf.input_name for leaf in plain.leaves] if plain.broadcasts is not None else []:
-            driven = plain.broadcasts.by(name) if plain.broadcasts is not None else None
-            edges = [edge for leaf in driven.leaves if leaf.partial is not None for edge in leaf.partial.edges] if driven else []
-            if driven is not None and edges:
-                met.append(edges[-1])
-                return distributed_joins.with_hash_join(driven, name, edges[-1])
-        raise AsScriptedError
-
-    monkeypatch.setattr(strategy, "plan_distributed", meet)
-    text = path.read_text()
-    assert trio.run(_replay_other_ways, text) == text
-    assert len(met) >= MET_MIN.get(path.stem, 0)
-
-
-@pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_script_with_partitioned_query_blocks(path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    partitionings = []
-
-    def cut(plan: SelectPlan, *_: object) -> SelectPlan:
-        plain = plan.plain or plan
-        found = None if plain.repartitioned is None else plain.repartitioned()
-        if found is None:
-            raise AsScriptedError
-        leaves = []
-        for leaf in found.leaves:
-            if leaf.partial is not None and leaf.partial.partitioning is not None:
-                partitionings.append(leaf.partial.partitioning)
-                leaf = msgspec.structs.replace(leaf, partial=msgspec.structs.replace(leaf.partial, partitioning=_with_values(leaf)))
-            leaves.append(leaf)
-        return msgspec.structs.replace(found, leaves=tuple(leaves))
-
-    monkeypatch.setattr(strategy, "plan_distributed", cut)
-    text = path.read_text()
-    assert trio.run(_replay_other_ways, text) == text
-    assert len(partitionings) >= PARTED_MIN.get(path.stem, 0)
-
-
-def _with_values(leaf: LeafPlan) -> Partitioning:
-    """Return the partitioning of a leaf.  For a sort it has the bounds between partitions."""
-    assert leaf.partial is not None
-    assert leaf.partial.partitioning is not None
-    partitioning, found = leaf.partial.partitioning, leaf.table.columns[dict(leaf.columns)[leaf.partial.partitioning.columns[0]]]
-    if not partitioning.is_sorted:
-        return partitioning
-    texts = [line.split("|")[found.column_id - 1] for line in ROWS[leaf.table.name]]
-    values = datums_to_arrow(layout_column(0, found.type), [parse_text(text, found.type) for text in texts if text != "NULL"])
-    ascending = values.take(pc.array_sort_indices(values))
-    order = PartitionOrder(serialize_table(pa.table({"v": ascending})), partitioning.descending, partitioning.nulls_first)
-    return msgspec.structs.replace(partitioning, order=order)
+    monkeypatch.setattr(Sizes, "broadcast_cost", lambda *_: WAYS[way])
+    if way == "repartitions":
+        monkeypatch.setattr(task, "RETURNED_BYTES_MAX", 0)
+    graphs = trio.run(main, path.read_text())
+    kinds = (ExchangeKind.HASH, ExchangeKind.ORDER) if way == "repartitions" else (ExchangeKind.ALL,)
+    exchanging = [graph for graph in graphs if any(each.kind in kinds for stage in graph.stages for each in stage.exchanges)]
+    assert graphs
+    assert len(exchanging) >= EXCHANGING_MIN.get((path.stem, way), 0)
 
 
 async def _replay(text: str, has_all: bool = False) -> str:
@@ -155,19 +96,6 @@ async def _replay(text: str, has_all: bool = False) -> str:
                 out.append(block)
                 continue
             out.append("\n".join([command, "---", *await _run(session, command)]) if _sql(command)[0] else command)
-    return "\n\n".join(out) + "\n"
-
-
-async def _replay_other_ways(text: str) -> str:
-    """Run the queries of a script that can run in another way.  Plans printed by `explain` are unchanged."""
-    out = []
-    async with Session() as session:
-        for block in text.strip("\n").split("\n\n"):
-            command = block.partition("\n---")[0]
-            if _sql(command)[0] and not _sql(command)[0].startswith("explain "):
-                with contextlib.suppress(AsScriptedError):
-                    block = "\n".join([command, "---", *await _run(session, command)])
-            out.append(block)
     return "\n\n".join(out) + "\n"
 
 

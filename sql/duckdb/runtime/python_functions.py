@@ -29,7 +29,7 @@ from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.aggregates.statistics import SPREAD_MACROS
 from dsdb.sql.functions.arrays.duckdb_calls import ARRAY_MACROS
 from dsdb.sql.functions.decimals import DUCKDB_MACROS
-from dsdb.sql.functions.python_udfs import PYTHON_UDFS, PythonUdf, duckdb_message
+from dsdb.sql.functions.python_udfs import PYTHON_UDFS, PythonUdf, duckdb_message, udfs_in
 from dsdb.sql.resources.memory_budget import ACCOUNT, RESULTS_NEED, TEXTS_TOO_LONG, Account, Holding
 from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
 from dsdb.sql.types.builtin.times import TIME_MACROS
@@ -49,18 +49,12 @@ ITEM_BYTES = 8
 _DUCKDB_BOOL = pa.bool8()
 MACROS = {macro.partition("(")[0]: macro for macro in (*DUCKDB_MACROS, *SPREAD_MACROS, *ARRAY_MACROS, *TIME_MACROS, *JSON_MACROS)}
 """Definitions by name.  A macro calls only earlier ones."""
-_UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
 _MACRO_CALLS = re.compile(rf"\b(invoke|{'|'.join(MACROS)})\(")
-
-
-def udfs_in(sql: str) -> frozenset[str]:
-    """Return the names of the UDFs that a query calls.  A stage from another node has only its text."""
-    return frozenset(_UDF_CALLS.findall(sql))
 
 
 def calls_functions(sql: str) -> bool:
     """Say whether a text calls functions that dsdb defines in DuckDB.  Older versions may lack them."""
-    return _UDF_CALLS.search(sql) is not None or _MACRO_CALLS.search(sql) is not None
+    return bool(udfs_in(sql)) or _MACRO_CALLS.search(sql) is not None
 
 
 class UdfError(Exception):

@@ -18,7 +18,7 @@ from dsdb.sql.plan.duckdb_plans.select import LeafPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.semi_joins import join_keys
 from dsdb.sql.plan.runs.stages import leaf_schema, leaf_stage
-from dsdb.sql.plan.runs.strategy import GatherLeaves
+from dsdb.sql.plan.strategy import GatherLeaves
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum

@@ -9,18 +9,18 @@ from functools import partial
 
 import pyarrow as pa
 
-from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, transfer_keys, with_key_bounds
+from dsdb.sql.functions.python_udfs import udfs_in
 from dsdb.sql.ir.evaluate import compile_row, is_evaluable
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import scan_name, view_sql
-from dsdb.sql.plan.runs.strategy import RunLocally
+from dsdb.sql.plan.strategy import RunLocally
 from dsdb.sql.ports.stages import TableScan
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.python.vector_functions import functions_in
@@ -28,9 +28,6 @@ from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.columnar.scans.duckdb_scan import SELECTED
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
-
-with deferrable_imports():
-    from dsdb.sql.duckdb.runtime.python_functions import udfs_in
 
 LARGE_ROWS_MIN = 1_000_000
 """DuckDB joins fewer rows in about the time that it takes to find the keys."""

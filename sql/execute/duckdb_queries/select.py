@@ -1,4 +1,4 @@
-"""Runs planned queries by the strategy that the planner chooses (`dsdb.sql.plan.runs.strategy`).
+"""Runs planned queries by the strategy that the planner chooses (`dsdb.sql.plan.strategy`).
 
     StreamLeaf     leaf ══ batches ══▶ result
     RunLocally     scans ══ semi-joins ══ tables t1_rows, … ══▶ DuckDB ══▶ result      the leaves' queries stand within the gateway's
@@ -41,8 +41,8 @@ from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst
 from dsdb.sql.plan.runs.stages import gateway_sql, leaf_schema, local_sql, scan_name
-from dsdb.sql.plan.runs.strategy import Distribute, GatherLeaves, RunGraph, RunLocally, Strategist, Strategy, StreamLeaf
 from dsdb.sql.plan.runs.text_codes import NOT_ENCODED, EncodedScans, encode_texts, find_encodable
+from dsdb.sql.plan.strategy import Distribute, GatherLeaves, RunGraph, RunLocally, Strategist, Strategy, StreamLeaf
 from dsdb.sql.ports.stages import WIDE_BYTES, LeafStage, StageReport
 from dsdb.sql.ports.transactions import ExchangeBrokenError, StageRunner, Transaction
 from dsdb.sql.resources.memory_budget import tied

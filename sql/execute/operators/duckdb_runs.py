@@ -31,7 +31,7 @@ with deferrable_imports():
     from dsdb.sql.execute.duckdb_queries.select import QueryRun
     from dsdb.sql.plan.explain.report import QueryReport
     from dsdb.sql.plan.runs.long_lists import scan_long_lists
-    from dsdb.sql.plan.runs.strategy import Distribute, Strategy
+    from dsdb.sql.plan.strategy import Distribute, Strategy
 
 PART_BYTES_MAX = 16 << 20
 """Rows of a result that take more memory go to the spool, however few they are."""

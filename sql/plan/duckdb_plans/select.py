@@ -37,7 +37,6 @@ from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.spans import KeyAccess, key_access, primary_access
-from dsdb.sql.plan.duckdb_plans.join_keys import key_edges
 from dsdb.sql.plan.duckdb_plans.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.duckdb_plans.partition_groups import GroupSource, PartitionGroup, with_groups
 from dsdb.sql.ports.stages import KeyEdge
@@ -50,6 +49,7 @@ from dsdb.storage.keys import Span, point_span
 with deferrable_imports():
     from dsdb.sql.duckdb.rewrites import rewrite_for_duckdb
     from dsdb.sql.plan.access.key_order import key_direction
+    from dsdb.sql.plan.duckdb_plans.join_keys import key_edges
 
 
 class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):

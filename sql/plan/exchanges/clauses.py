@@ -23,13 +23,11 @@ from dsdb.sql.plan.duckdb_plans.partial import split_groups
 from dsdb.sql.plan.exchanges.builder import StageBuilder, after_work
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, ONE_NODE, Distribution, Rows, is_key
 from dsdb.sql.plan.runs.stages import row_count
-from dsdb.sql.types.sql_type import BIGINT, NUMERIC, TypeName
+from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.datum import INT64_MAX
 
 GROUP_ROWS_MIN = 3
 """Partial aggregates do not pay if a group has fewer rows."""
-SORTED_TYPES = (TypeName.TEXT, TypeName.VARCHAR, TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.DECIMAL)
-"""Besides integers, the types that Arrow and DuckDB sort alike."""
 
 
 class PlannedSelect(NamedTuple):
@@ -234,5 +232,7 @@ def _partition_keys(select: Select) -> list[Scalar]:
 
 
 def _is_sorted_by_arrow(key: SortKey) -> bool:
+    """Tell whether Arrow orders the values of a key as DuckDB does."""
     type_ = key.value.type
-    return (type_.is_integer or type_.name in SORTED_TYPES) and type_ != NUMERIC and not type_.has_sort_key and not type_.has_key_bytes
+    is_fixed_decimal = not type_.is_array and type_.fixed_decimal is not None
+    return (type_.is_integer or type_.is_text or type_.has_date or is_fixed_decimal) and not type_.has_sort_key and not type_.has_key_bytes

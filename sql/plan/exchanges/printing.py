@@ -16,8 +16,8 @@ from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.duckdb.casts import duckdb_type
 from dsdb.sql.duckdb.large_values import large_values_as_tables, large_values_in_text
 from dsdb.sql.duckdb.printer import duckdb_sql
-from dsdb.sql.duckdb.runtime.python_functions import udfs_in
 from dsdb.sql.functions import decimals
+from dsdb.sql.functions.python_udfs import udfs_in
 from dsdb.sql.ir.relational import Compound, Query, Relational, TableInput
 from dsdb.sql.ir.rewriting import column_names, find_relations, relations_in, substitute_parameters, transformed
 from dsdb.sql.ir.scalars import Scalar, column_of, constant
@@ -93,7 +93,7 @@ def plan_graph(request: GraphRequest) -> PlannedGraph | None:
     printer = _Printer(request, builder)
     results = tuple(map(printer.exchange, dict.fromkeys(_input_names(gateway))))
     divided = {scan.leaf for stage in printer.stages.values() for scan in stage.scans if scan.is_divided}
-    split_keys = {leaf: request.known[leaf].split_keys() for leaf in divided}
+    split_keys = {leaf: request.known[leaf].split_keys() for leaf in sorted(divided)}
     return PlannedGraph(
         StageGraph(tuple(printer.stages.values()), results, split_keys, is_forced=not any(request.least)), gateway, builder.gathered_rows
     )

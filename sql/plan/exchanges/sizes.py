@@ -16,8 +16,8 @@ from dsdb.sql.plan.estimates.estimate import WIDTH_DEFAULT, LeafEstimate
 from dsdb.sql.plan.exchanges.distribution import Rows
 from dsdb.sql.plan.runs.semi_joins import key_share
 from dsdb.sql.ports.stages import KeyEdge
-from dsdb.sql.types.sql_type import BOOL, SqlType, TypeName
-from dsdb.storage.datum import Datum
+from dsdb.sql.types.sql_type import BOOL, SqlType
+from dsdb.storage.datum import Datum, Kind
 
 STAGE_NS = 6e6
 """The fixed cost of a task: its messages, and DuckDB's planning."""
@@ -169,4 +169,4 @@ class Sizes:
 
 def _is_transferred(type_: SqlType) -> bool:
     """Tell whether a task can filter by keys of a type (`key_filters`)."""
-    return type_.is_integer or type_.name is TypeName.DATE
+    return type_.is_integer or type_.kind is Kind.DATE

@@ -1,6 +1,6 @@
 """Counts from the run of a query, for EXPLAIN ANALYZE."""
 
-from dsdb.sql.plan.runs.strategy import Strategy
+from dsdb.sql.plan.strategy import Strategy
 from dsdb.sql.ports.stages import StageReport
 
 

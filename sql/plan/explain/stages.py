@@ -37,7 +37,7 @@ from dsdb.sql.plan.estimates.estimate import estimate_leaf, nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import INPUT, gateway_sql, view_sql
-from dsdb.sql.plan.runs.strategy import GatherLeaves, RunGraph, RunLocally, Strategy, StreamLeaf
+from dsdb.sql.plan.strategy import GatherLeaves, RunGraph, RunLocally, Strategy, StreamLeaf
 from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind
 from dsdb.sql.ports.stages import ColumnCall, FragmentCounts, LeafStage, StageReport
 from dsdb.sql.ports.transactions import StageRunner

@@ -1,1 +1,1 @@
-"""Decides how one run in DuckDB goes, by its parameters and estimates, and prints its stages.  Start with `strategy`."""
+"""Prepares and prints the stages of one run in DuckDB, by its parameters and estimates.  `dsdb.sql.plan.strategy` chooses among them."""

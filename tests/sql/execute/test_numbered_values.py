@@ -10,7 +10,6 @@ from dsdb.flow.local_scan import LocalReader
 from dsdb.sql.duckdb.runtime import query_runner
 from dsdb.sql.errors import OutOfMemoryError
 from dsdb.sql.execute.duckdb_queries import numbered_values, select
-from dsdb.sql.plan.runs import distributed_joins
 from dsdb.storage import batch_sizes
 
 NUMBERED = (
@@ -68,7 +67,6 @@ def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.Monke
     expected, numbered, with_numbers = connection.execute(query).fetchall(), [], numbered_values.with_numbers
     monkeypatch.setattr(LocalReader, "has", has)
     monkeypatch.setattr(query_runner, "LONG_PART", 1 << 30)
-    monkeypatch.setattr(distributed_joins, "WIDE_BYTES", 1)
     monkeypatch.setattr(batch_sizes, "BATCH_BYTES", 10_000)
     monkeypatch.setattr(numbered_values, "with_numbers", lambda *given: numbered.append(given) or with_numbers(*given))
     assert connection.execute(query).fetchall() == expected

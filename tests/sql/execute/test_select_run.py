@@ -8,14 +8,15 @@ import pyarrow as pa
 import pytest
 import trio
 
+from dsdb.flow import task
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits
 from dsdb.sql.errors import DivisionByZeroError, OutOfMemoryError
-from dsdb.sql.execute.duckdb_queries import leaves
-from dsdb.sql.execute.duckdb_queries.select import QueryRun
-from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.sql.execute.duckdb_queries.select import GRAPH_TRIES, QueryRun
+from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
-from dsdb.sql.plan.runs import strategy
-from dsdb.sql.plan.runs.distributed_joins import with_hash_join
+from dsdb.sql.plan.exchanges.sizes import Sizes
+from dsdb.sql.plan.strategy import Distribute
+from dsdb.sql.ports.stage_graph import ExchangeKind
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableError
 from dsdb.sql.rows.result_columns import arrow_schema
@@ -112,48 +113,33 @@ def test_inputs_larger_than_memory_are_spilled_to_files() -> None:
     assert small == trio.run(run, DuckdbLimits(memory_bytes_max=64 << 20, connections=1))
 
 
-def drive(plan: SelectPlan, *_: object) -> SelectPlan:
-    """Plan a broadcast join that runs where the second leaf's rows are."""
-    plain = plan.plain or plan
-    assert plain.broadcasts is not None
-    return plain.broadcasts.by("t2") or plan
+JOINED = "SELECT city, count(*) FROM users, orders WHERE id = user_id GROUP BY city ORDER BY 1"
 
 
-def test_broadcast_rows_also_provide_join_keys_for_another_leaf(monkeypatch: pytest.MonkeyPatch) -> None:
-    def waits(plan: SelectPlan, _: object) -> dict[str, list[KeyEdge]]:
-        outside, _, sent = plan.leaves
-        return {"t1": [KeyEdge(source="t3", source_column=sent.columns[0][0], target="t1", target_column=outside.columns[0][0])]}
-
+def test_broadcast_rows_also_provide_join_keys_for_a_scan_of_another_stage(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
-        sql = """SELECT each.id, n, amount FROM orders JOIN (
-                     SELECT id, count(*) AS n FROM users, orders WHERE id = user_id GROUP BY id
-                 ) AS each ON user_id = each.id ORDER BY 1, 2, 3"""
+        sql = "SELECT name, a.amount FROM users, orders a, orders b WHERE id = a.user_id AND a.day = b.day AND name = 'bob' ORDER BY 2"
         async with SelectSession() as session:
-            expected = await session.query(sql)
-            monkeypatch.setattr(strategy, "plan_distributed", drive)
-            monkeypatch.setattr(strategy, "plan_semi_joins", waits)
-            for _ in range(10):  # the leaves may start in either order
-                session.runner.stages.clear()
-                assert await session.query(sql) == expected
-                # The second leaf receives the third one's rows, and the first one receives their keys.
-                assert [bool(stage.beside) for stage in session.runner.stages] == [False, True, True]
+            expected, session.distribute = await session.query(sql), Distribute.ALWAYS
+            monkeypatch.setattr(session.runner, "seen_rows", lambda _: 100_000)
+            monkeypatch.setattr(Sizes, "broadcast_cost", lambda *_: 1e30)
+            monkeypatch.setattr(task, "LARGE_ROWS_MIN", 0)
+            assert await session.query(sql) == expected != []
+            scanning = [stage for stage in session.runner.graphs[-1].stages if stage.scans and stage.edges]
+            assert [stage for stage in scanning if any(edge.source not in stage.sql for edge in stage.edges)]
 
     trio.run(main)
 
 
-def test_a_leaf_is_gathered_if_the_broadcast_would_be_too_large(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_join_is_repartitioned_if_a_broadcast_would_be_too_large(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
-        sql = "SELECT city, count(*) FROM users, orders WHERE id = user_id GROUP BY city ORDER BY 1"
         async with SelectSession() as session:
-            expected = await session.query(sql)
-            session.runner.stages.clear()
-            monkeypatch.setattr(strategy, "plan_distributed", drive)
-            assert await session.query(sql) == expected
-            assert [bool(stage.beside) for stage in session.runner.stages] == [False, True]
-            session.runner.stages.clear()
-            monkeypatch.setattr(leaves, "SENT_BYTES_MAX", 10)
-            assert await session.query(sql) == expected
-            assert [bool(stage.beside) for stage in session.runner.stages] == [False, False, False]
+            expected, session.distribute = await session.query(JOINED), Distribute.ALWAYS
+            for cost, kinds in ((0.0, [ExchangeKind.ALL]), (1e30, [ExchangeKind.HASH] * 2)):
+                monkeypatch.setattr(Sizes, "broadcast_cost", lambda *_, cost=cost: cost)
+                assert await session.query(JOINED) == expected
+                joining = next(stage for stage in session.runner.graphs[-1].stages if stage.exchanges)
+                assert [exchange.kind for exchange in joining.exchanges] == kinds
 
     trio.run(main)
 
@@ -163,36 +149,34 @@ def test_a_join_is_distributed_if_its_tables_are_too_large_to_be_scanned_here(mo
         return None
 
     async def main() -> None:
-        sql = "SELECT city, count(*) FROM users, orders WHERE id = user_id GROUP BY city ORDER BY 1"
         async with SelectSession(has_all=True) as session:
-            expected = await session.query(sql)
-            assert not session.runner.stages
+            monkeypatch.setattr(session.runner, "seen_rows", lambda _: 2 * strategy.GATHERED_ROWS_MAX)
+            expected = await session.query(JOINED)
+            assert (session.runner.stages, session.runner.graphs) == ([], [])
             monkeypatch.setattr(session.runner, "read_local", refuse)
-            monkeypatch.setattr(strategy, "plan_distributed", drive)
-            assert await session.query(sql) == expected
-            assert [bool(stage.beside) for stage in session.runner.stages] == [False, True]
+            assert await session.query(JOINED) == expected
+            assert (len(session.runner.stages), len(session.runner.graphs)) == (0, 1)
 
     trio.run(main)
 
 
-def test_a_query_is_gathered_after_its_exchange_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    def meet(plan: SelectPlan, *_: object) -> SelectPlan:
-        driven = drive(plan)
-        (edge,) = [edge for leaf in driven.leaves if leaf.partial is not None for edge in leaf.partial.edges]
-        return with_hash_join(driven, "t2", edge)
-
-    async def break_off(*_: object) -> None:
-        raise ExchangeBrokenError("a node is gone")
-
+@pytest.mark.parametrize(("failures", "graphs", "leaves"), [(0, 1, 0), (GRAPH_TRIES - 1, 1, 0), (GRAPH_TRIES, 0, 2)])
+def test_a_broken_graph_runs_again_and_in_the_end_the_query_is_gathered(
+    monkeypatch: pytest.MonkeyPatch, failures: int, graphs: int, leaves: int
+) -> None:
     async def main() -> None:
-        sql = "SELECT city, count(*) FROM users, orders WHERE id = user_id GROUP BY city ORDER BY 1"
+        async def break_off(*arguments: Any) -> dict[str, pa.Table]:
+            if errors:
+                raise errors.pop()
+            return await run_graph(*arguments)
+
         async with SelectSession() as session:
-            expected = await session.query(sql)
-            monkeypatch.setattr(strategy, "plan_distributed", meet)
-            assert await session.query(sql) == expected
-            assert len(session.runner.exchanges) == 1
-            monkeypatch.setattr(session.runner, "exchange", break_off)
-            assert await session.query(sql) == expected
+            errors, run_graph = [ExchangeBrokenError("a node is gone")] * failures, session.runner.run_graph
+            expected, session.distribute = await session.query(JOINED), Distribute.ALWAYS
+            session.runner.stages.clear()
+            monkeypatch.setattr(session.runner, "run_graph", break_off)
+            assert await session.query(JOINED) == expected
+            assert (len(errors), len(session.runner.graphs), len(session.runner.stages)) == (0, graphs, leaves)
 
     trio.run(main)
 

@@ -11,7 +11,7 @@ import yaml
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.plan.runs import distributed_joins, strategy
+from dsdb.flow.local_scan import LocalReader
 
 ROWS = 60_000
 
@@ -33,6 +33,7 @@ def connection() -> Iterator[Connection]:
 @pytest.fixture(autouse=True)
 def _in_duckdb(connection: Connection) -> None:
     connection.execute("SET executor = engine")
+    connection.execute("RESET distribute")
 
 
 def text(connection: Connection, sql: str) -> str:
@@ -113,12 +114,14 @@ def test_blocks_outside_a_condition_are_pruned(connection: Connection) -> None:
     assert connection.execute("SELECT count(*) FROM t WHERE v IN (5, 59999)").fetchall() == [(2,)]
 
 
-def test_a_semi_join_reads_only_rows_with_matching_keys(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def nowhere(*_: object) -> None:
-        """Refuse to run any query locally, as for tables that are too large."""
+async def _has_no_room(*_: object) -> bool:
+    """Refuse to run any query locally, as for tables that are too large."""
+    return False
 
-    monkeypatch.setattr(strategy, "_run_locally", nowhere)
-    monkeypatch.setattr(distributed_joins, "DRIVER_ROWS_MIN", 10 * ROWS)
+
+def test_a_semi_join_reads_only_rows_with_matching_keys(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LocalReader, "has", _has_no_room)
+    connection.execute("SET distribute = never")
     sql = "SELECT sum(v), count(*) FROM t, s WHERE t.k = s.k AND kind = 'kind 3'"
     expected = [number for number in range(ROWS) if number % 10 == 3]
     connection.execute("SELECT count(*), sum(v), max(kind) FROM t, s WHERE t.k = s.k").fetchall()
@@ -130,16 +133,13 @@ def test_a_semi_join_reads_only_rows_with_matching_keys(connection: Connection, 
 
 
 def test_a_broadcast_join_runs_where_most_rows_are(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def nowhere(*_: object) -> None:
-        """Refuse to run any query locally, as for tables that are too large."""
-
-    monkeypatch.setattr(strategy, "_run_locally", nowhere)
+    monkeypatch.setattr(LocalReader, "has", _has_no_room)
     sql = "SELECT kind, sum(v), count(*) FROM t, s WHERE t.k = s.k GROUP BY kind ORDER BY kind"
     connection.execute("ANALYZE t")
     connection.execute("ANALYZE s")
     told = text(connection, f"EXPLAIN ANALYZE {sql}")
-    assert "joins there: t2" in told, told
-    assert re.search(rf"node 1: read {ROWS} rows, gave [1-9][0-9]?,", told), told
+    assert "a part of t1" in told, told
+    assert re.search(rf"node 1: read {ROWS + 100} rows, gave [1-9][0-9]?,", told), told
     found = connection.execute(sql).fetchall()
     assert [count for _, _, count in found] == [ROWS // 10] * 10
     assert [int(total) for _, total, _ in found] == [sum(range(digit, ROWS, 10)) for digit in range(10)]

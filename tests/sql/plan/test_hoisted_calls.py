@@ -1,9 +1,7 @@
-"""Distances that a scan computes, and joins that leaves cut at their LIMIT, give the rows of the row executor."""
+"""Distances that a scan computes, and joins that tasks cut at their LIMIT, give the rows of the row executor."""
 
-import pytest
 import trio
 
-from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
@@ -23,14 +21,10 @@ HOISTED = (
     "SELECT id FROM notes WHERE id % 2 = 1 ORDER BY w <-> '[20,0]', id LIMIT 3",
     "SELECT topic, min(v <#> '[1,2]'), max(v <#> '[2,1]') FROM notes GROUP BY topic ORDER BY topic",
     "SELECT DISTINCT ON (topic) id FROM notes ORDER BY topic, l2_distance(v, '[1,0]')",
-    JOINED.format("INNER"),
-    JOINED.format("LEFT"),
 )
 
 
-def test_leaves_compute_distances_on_their_scans(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(distributed_joins, "DRIVER_ROWS_MIN", 1)
-
+def test_leaves_compute_distances_on_their_scans() -> None:
     async def main() -> None:
         database, by_rows, by_duckdb = LocalDatabase(), SessionState(), SessionState()
         await database.found()
@@ -48,6 +42,13 @@ def test_leaves_compute_distances_on_their_scans(monkeypatch: pytest.MonkeyPatch
             assert stage.calls, query
             assert ("LIMIT" in (stage.sql or "")) == ("LIMIT" in query), query
         assert not (await last_stage("SELECT id FROM notes WHERE id + 0 = 5 ORDER BY v <-> '[1,0]' LIMIT 1")).calls
+        await database.run(by_duckdb, "SET distribute = always")
+        # The second query needs no gateway, so it streams.
+        for query in (HOISTED[0], *HOISTED[2:], JOINED.format("INNER"), JOINED.format("LEFT")):
+            database.runner.graphs.clear()
+            await last_stage(query)
+            [stage] = [stage for stage in database.runner.graphs[0].stages if any(scan.calls for scan in stage.scans)]
+            assert ("LIMIT" in stage.sql) == ("LIMIT" in query), query
         database.close()
 
     trio.run(main)

@@ -7,7 +7,7 @@ import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.sql.execute.duckdb_queries import local_semi_joins, select
+from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans, select
 from dsdb.sql.plan.runs import key_filters
 from dsdb.sql.plan.runs.key_filters import KeyFilter, filtered
 from tests.sql.select_session import SelectSession, shown
@@ -28,22 +28,23 @@ ROWS_LEFT = {
 }
 
 
-@pytest.mark.parametrize("few_rows_max", [0, local_semi_joins.FEW_ROWS_MAX])
+@pytest.mark.parametrize("few_rows_max", [0, local_scans.FEW_ROWS_MAX])
 def test_rows_without_a_partner_do_not_reach_duckdb(monkeypatch: pytest.MonkeyPatch, few_rows_max: int) -> None:
-    monkeypatch.setattr(local_semi_joins, "FEW_ROWS_MAX", few_rows_max)
+    monkeypatch.setattr(local_scans, "FEW_ROWS_MAX", few_rows_max)
     left: list[int] = []
 
     async def noting(*arguments: Any) -> Mapping[str, pa.Table]:
-        tables = await local_semi_joins.reduce_scans(*arguments)
+        tables = await local_scans.read_scans(*arguments)
+        assert tables is not None
         left[:] = [table.num_rows for table in tables.values()]
         return tables
 
     async def main() -> None:
         async with SelectSession(has_all=True) as session:
             whole = {sql: sorted(shown(*await session.result(sql))) for sql in ROWS_LEFT}
-            monkeypatch.setattr(local_semi_joins, "LARGE_ROWS_MIN", 1)
-            monkeypatch.setattr(local_semi_joins, "PASSING_SHARE_MAX", 1)
-            monkeypatch.setattr(select, "reduce_scans", noting)
+            monkeypatch.setattr(local_scans, "LARGE_ROWS_MIN", 1)
+            monkeypatch.setattr(key_transfer, "PASSING_SHARE_MAX", 1)
+            monkeypatch.setattr(select, "read_scans", noting)
             for sql, expected in ROWS_LEFT.items():
                 assert sorted(shown(*await session.result(sql))) == whole[sql], sql
                 assert left == expected, sql

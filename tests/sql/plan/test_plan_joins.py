@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits
+from dsdb.sql.plan.strategy import Distribute
 from tests.sql.select_session import ORDERS, ROWS, USERS, SelectSession
 
 TABLES = {"u": ("users", ("id", "age")), "v": ("users", ("id", "age")), "o": ("orders", ("user_id", "number"))}
@@ -65,9 +66,10 @@ def whole_tables() -> duckdb.DuckDBPyConnection:
 
 
 @pytest.mark.long
-def test_distributed_joins_agree_with_joins_of_whole_tables() -> None:
+@pytest.mark.parametrize("distribute", [Distribute.NEVER, Distribute.ALWAYS])
+def test_distributed_joins_agree_with_joins_of_whole_tables(distribute: Distribute) -> None:
     async def main() -> None:
-        async with SelectSession(DuckdbLimits(connections=1, threads=1)) as session:
+        async with SelectSession(DuckdbLimits(connections=1, threads=1), distribute=distribute) as session:
             await trio.to_thread.run_sync(run, session)
 
     @given(sql=queries())

@@ -9,10 +9,11 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
+from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate
-from dsdb.sql.plan.runs import semi_joins, strategy
+from dsdb.sql.plan.runs import semi_joins
 from dsdb.sql.plan.runs.semi_joins import KEYS_MAX, join_keys, plan_semi_joins
 from tests.sql.select_session import NOW, SelectSession
 
