@@ -1,6 +1,6 @@
 """Runs single SELECTs in DuckDB over Arrow tables, isolated from everything else.
 
-    run(sql, inputs) ─▶ an idle connection, in a worker thread ─▶ inputs become views ─▶ SELECT ─▶ Arrow table
+    run(sql, inputs) ─▶ an idle connection, in a worker thread ─▶ SELECT over the inputs (`submission`) ─▶ Arrow table
                         └ cancelled: interrupt the query until the thread returns, or for ABANDON_SECONDS
 
 Invariants:
@@ -47,6 +47,7 @@ with deferrable_imports():
     from dsdb.sql.duckdb.runtime.duckdb_errors import DuckdbFaultError, sql_error, streamed_error
     from dsdb.sql.duckdb.runtime.python_functions import DuckdbFunctions, with_uuids, without_uuids
     from dsdb.sql.duckdb.runtime.python_vectors import DuckdbWorkers, duckdb_workers, with_functions, with_results
+    from dsdb.sql.duckdb.runtime.submission import Submission, submission
 
 T = TypeVar("T")
 
@@ -71,6 +72,8 @@ THREAD_BYTES = 128 << 20
 RESULT_BATCH_ROWS, RESULT_BATCH_BYTES = 65_536, 16 << 20
 RESULT_BATCH_ROWS_MIN = 128
 """Wide inputs may also give very many narrow rows."""
+TYPED_BATCH_ROWS = 16_384
+"""Smaller batches cost more than asking DuckDB whether the result has any long values."""
 LONG_PART = 16
 """DuckDB copies values several times, and cannot spill long ones.  So these may take only this part of its memory."""
 PARALLEL_ROWS_MIN = 100_000
@@ -270,10 +273,10 @@ class DuckdbRunner:
         """Run a split query.  Return None if it must run whole: a step has no rows, or Arrow would change the type of a column."""
         tables, spool = dict(inputs), self.spool()
         for step in split.steps:
-            with with_functions(connection, step.sql, functions, workers) as text, _relation(connection, text, tables) as relation:
-                if not all(_is_kept_in_arrow(type_) for type_ in relation.types[: step.kept]):
+            with with_functions(connection, step.sql, functions, workers) as text, _submission(connection, text, tables) as query:
+                if not all(_is_kept_in_arrow(type_) for type_ in query.types()[: step.kept]):
                     return None
-                with relation.to_arrow_reader(_batch_rows(relation, text, tables)) as reader:
+                with query.reader(_batch_rows(query, tables)) as reader:
                     batches = with_results(_batches(reader), step, workers)
                     try:
                         if (first := next(batches, None)) is None:
@@ -387,18 +390,19 @@ def _size(size_bytes: int) -> str:
 
 
 def _select(connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
-    with _relation(connection, sql, inputs) as relation, relation.to_arrow_reader(_batch_rows(relation, sql, inputs)) as reader:
+    with _submission(connection, sql, inputs) as query, query.reader(_batch_rows(query, inputs)) as reader:
         return _without_uuids(_read_all(reader.schema, _batches(reader), spool))
 
 
-def _batch_rows(relation: "duckdb.DuckDBPyRelation", sql: str, inputs: Mapping[str, pa.Table]) -> int:
+def _batch_rows(query: "Submission", inputs: Mapping[str, pa.Table]) -> int:
     """Return the rows in a batch of a result, which may be as wide as all inputs together.  DuckDB does not limit its bytes."""
-    if _OF_ANY_LENGTH.isdisjoint([type_.id for type_ in relation.types]):
-        return RESULT_BATCH_ROWS
-    made = INLINE_CHARS_MAX if any(f'"py {name}(' in sql for name in LENGTHENING) else 0
+    made = INLINE_CHARS_MAX if any(f'"py {name}(' in query.sql for name in LENGTHENING) else 0
     # A table of one row is a parameter, such as an array that the query takes apart.
     width = sum([sum(mean_lengths(table).values()) for table in inputs.values() if len(table) > 1])
-    return max(fitting_rows(1, width + made, RESULT_BATCH_ROWS, RESULT_BATCH_BYTES), RESULT_BATCH_ROWS_MIN)
+    rows = max(fitting_rows(1, width + made, RESULT_BATCH_ROWS, RESULT_BATCH_BYTES), RESULT_BATCH_ROWS_MIN)
+    if rows < TYPED_BATCH_ROWS and _OF_ANY_LENGTH.isdisjoint([type_.id for type_ in query.types()]):
+        return RESULT_BATCH_ROWS
+    return rows
 
 
 def mean_lengths(table: pa.Table) -> dict[str, float]:
@@ -413,27 +417,10 @@ def mean_lengths(table: pa.Table) -> dict[str, float]:
     return found
 
 
-@contextlib.contextmanager
-def _relation(connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table]) -> "Iterator[duckdb.DuckDBPyRelation]":
-    statement = _only_select(connection, sql)
-    registered: list[str] = []
-    try:
-        for name, table in inputs.items():
-            connection.register(name, _with_uuids(table))
-            registered.append(name)
-        yield connection.sql(statement)
-    finally:
-        for name in registered:
-            # After an internal error this fails too.  Report the first error.
-            with contextlib.suppress(duckdb.FatalException):
-                connection.unregister(name)
-
-
-def _only_select(connection: "duckdb.DuckDBPyConnection", sql: str) -> "duckdb.Statement":
-    statements = connection.extract_statements(sql)
-    if len(statements) != 1 or statements[0].type != duckdb.StatementType.SELECT:
-        raise DuckdbFaultError(f"not one SELECT: {sql}")
-    return statements[0]
+def _submission(
+    connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table]
+) -> "contextlib.AbstractContextManager[Submission]":
+    return submission(connection, sql, {name: _with_uuids(table) for name, table in inputs.items()})
 
 
 def _batches(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:

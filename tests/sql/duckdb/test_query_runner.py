@@ -1,10 +1,12 @@
 """DuckDB computes as PostgreSQL does, reads only its inputs, and can be cancelled."""
 
 import contextlib
+import gc
 import re
 import threading
 import time
 import uuid
+import weakref
 from collections.abc import Iterator
 
 import duckdb
@@ -54,6 +56,24 @@ def test_a_macro_is_defined_with_those_that_it_calls() -> None:
         assert root.execute(sql).fetchall() == [(None,)]
         with pytest.raises(duckdb.CatalogException):
             root.execute("SELECT numeric_scale('1')")
+
+
+def test_the_name_of_an_input_is_kept_within_literals_and_longer_names(runner: DuckdbRunner) -> None:
+    sql = """SELECT 't1', 'it''s t1 "', t1.t1_x, "t1".t1_x + t11.y FROM (FROM "t1") AS t1, t11"""
+    assert run(runner, sql, t1=pa.table({"t1_x": [1]}), t11=pa.table({"y": [2]})) == [("t1", "it's t1 \"", 1, 3)]
+
+
+@pytest.mark.parametrize("divisor", [1, 0])
+def test_duckdb_keeps_no_input(runner: DuckdbRunner, divisor: int) -> None:
+    numbers = pa.table({"x": [1, 2]})
+    kept = weakref.ref(numbers)
+    with contextlib.suppress(errors.DivisionByZeroError):
+        run(runner, f"SELECT x / {divisor} FROM numbers", numbers=numbers)
+    del numbers
+    gc.collect()
+    assert kept() is None
+    with pytest.raises(DuckdbFaultError):
+        run(runner, "SELECT x FROM numbers")
 
 
 def test_nulls_sort_as_in_postgres(runner: DuckdbRunner) -> None:
