@@ -2,14 +2,15 @@
 
     keys 3, 260, …  ─ low bits ─▶  flags  0 0 0 1 1 0 …  ◀─ low bits ─  the column of the other table
 
-A flag costs about a fifth of a look-up in DuckDB's hash table.
+A flag costs about a fifth of a look-up in DuckDB's hash table.  Keys without gaps, such as the days of a month, need only two comparisons,
+which cost half as much again.
 
 Invariants:
 - A row with one of the keys always passes.  Others may pass too, so the query must still join.
 """
 
 from collections.abc import Sequence
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -26,12 +27,15 @@ SAMPLED_RUNS, SAMPLED_RUN_ROWS = 32, 128
 """A share is estimated from so many runs of so many rows, at equal distances."""
 STEP_ROWS = 1 << 18
 """Rows that are filtered at a time.  Their places fit into the processor's cache."""
-COPIED_SHARE_MAX = 0.02
-"""Up to this share of the rows, copying them costs less than testing all rows with the next filter."""
+COPIED_SHARE_MAX = 0.2
+"""Up to this share of the rows, copying their values costs less than testing all rows with the next filter."""
+TAKEN_SHARE_MIN = 0.04
+"""From this share of the rows on, Arrow takes numbers by their places faster than it filters them."""
 BATCH_ROWS = 16_384
 """Rows of a batch of a filtered table.  Small batches slow DuckDB down, and its threads cannot share one."""
 
 Flags: TypeAlias = npt.NDArray[np.bool_]
+Numbers: TypeAlias = npt.NDArray[np.integer[Any]]
 
 
 def is_filterable(type_: pa.DataType) -> bool:
@@ -43,33 +47,43 @@ class KeyFilter:
     """The keys of one column."""
 
     def __init__(self, keys: pa.ChunkedArray) -> None:
-        self.numbers = numbers = _numbers(keys.drop_null())
+        self.numbers = numbers = _numbers(keys.drop_null()).astype(np.int64, copy=False)
         """The keys as integers, in any order and perhaps repeated."""
         size = min(max(1 << (len(numbers) * FLAGS_PER_KEY).bit_length(), FLAGS_MIN), FLAGS_MAX)
-        exact = 1 << (int(numbers.max()) - int(numbers.min())).bit_length() if len(numbers) else 1
-        self._flags = np.zeros(max(exact, FLAGS_MIN) if exact <= min(size * EXACT_TIMES, FLAGS_MAX) else size, np.bool_)
+        low, high = (int(numbers.min()), int(numbers.max())) if len(numbers) else (1, 0)
+        exact = 1 << max(high - low, 0).bit_length()
+        is_exact = exact <= min(size * EXACT_TIMES, FLAGS_MAX)
+        self._flags = np.zeros(max(exact, FLAGS_MIN) if is_exact else size, np.bool_)
         self._flags[numbers & (len(self._flags) - 1)] = True
+        has_no_gaps = is_exact and high - low < len(numbers) and np.count_nonzero(self._flags) > high - low
+        self._interval = (low, high) if has_no_gaps else None
 
-    def passing(self, column: pa.ChunkedArray) -> Flags:
-        """Say of each value whether it passes.  NULL passes if 0 does."""
-        places = _numbers(column)
-        places &= len(self._flags) - 1
+    def passing(self, values: Numbers) -> Flags:
+        """Say of each value whether it passes."""
+        if self._interval is not None:
+            return (values >= self._interval[0]) & (values <= self._interval[1])
         # This mode is the fastest, as it checks no bounds.
-        return self._flags.take(places, mode="clip")
+        return self._flags.take(np.bitwise_and(values, len(self._flags) - 1, dtype=np.int64), mode="clip")
 
     def share(self, column: pa.ChunkedArray) -> float:
         """Estimate the share of a column's values that pass."""
-        distance = max(len(column) // SAMPLED_RUNS, SAMPLED_RUN_ROWS)
-        runs = [column.slice(begin, SAMPLED_RUN_ROWS) for begin in range(0, len(column), distance)]
-        sample = pa.chunked_array([chunk for run in runs for chunk in run.chunks], column.type)
-        return int(np.count_nonzero(self.passing(sample))) / max(len(sample), 1)
+        chunks = [chunk for chunk in column.chunks if len(chunk)]
+        chunks = chunks[:: max(len(chunks) // SAMPLED_RUNS, 1)]
+        distance = max(sum(map(len, chunks)) // SAMPLED_RUNS, SAMPLED_RUN_ROWS)
+        runs = [values[at : at + SAMPLED_RUN_ROWS] for values in map(_view, chunks) for at in range(0, len(values), distance)]
+        return float(self.passing(np.concatenate(runs)).mean()) if runs else 0.0
 
 
-def _numbers(column: pa.ChunkedArray) -> npt.NDArray[np.int64]:
-    """Return a new array of a column's values, with 0 for NULL."""
-    values = column.cast(pa.int32()) if pa.types.is_date32(column.type) else column
-    chunks = (values.fill_null(0) if values.null_count else values).chunks
-    return np.concatenate([np.empty(0, np.int64), *[chunk.to_numpy() for chunk in chunks]], dtype=np.int64)
+def _numbers(column: pa.ChunkedArray) -> Numbers:
+    """Return a column's values, with any number for NULL."""
+    return np.concatenate([_view(chunk) for chunk in column.chunks if len(chunk)] or [np.empty(0, np.int64)])
+
+
+def _view(array: pa.Array) -> Numbers:
+    """Return the buffer of an array's values.  Replacing NULL would cost more than the filter itself."""
+    width = array.type.byte_width
+    kind = "u" if pa.types.is_unsigned_integer(array.type) else "i"
+    return np.frombuffer(array.buffers()[1], f"{kind}{width}", len(array), array.offset * width)
 
 
 def filtered(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Table:
@@ -79,14 +93,27 @@ def filtered(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Ta
 
 
 def _passing_rows(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Table:
-    chosen: Flags | None = None
-    for name, keys in filters:
-        if chosen is not None and np.count_nonzero(chosen) < table.num_rows * COPIED_SHARE_MAX:
-            table, chosen = _chosen_rows(table, chosen), None
-        passing = keys.passing(table.column(name))
-        chosen = passing if chosen is None else chosen & passing
-    return table if chosen is None else _chosen_rows(table, chosen)
+    if not filters:
+        return table
+    (name, keys), *others = filters
+    chosen = keys.passing(_numbers(table.column(name)))
+    for name, keys in others:
+        if np.count_nonzero(chosen) > table.num_rows * COPIED_SHARE_MAX:
+            chosen &= keys.passing(_numbers(table.column(name)))
+        elif len(places := np.flatnonzero(chosen)):
+            chosen[places] = keys.passing(_numbers(table.column(name)).take(places))
+    return _chosen_rows(table, chosen)
 
 
 def _chosen_rows(table: pa.Table, chosen: Flags) -> pa.Table:
+    count = np.count_nonzero(chosen)
+    if not count:
+        return table.slice(0, 0)
+    # To take rows, Arrow first joins the chunks of each column, which is cheap only for short values.
+    if count >= table.num_rows * TAKEN_SHARE_MIN and all(map(_is_short, table.schema.types)):
+        return table.take(np.flatnonzero(chosen))
     return table.filter(pa.Array.from_buffers(pa.bool_(), len(chosen), [None, pa.py_buffer(np.packbits(chosen, bitorder="little"))]))
+
+
+def _is_short(type_: pa.DataType) -> bool:
+    return bool(pa.types.is_primitive(type_) or pa.types.is_decimal(type_))
