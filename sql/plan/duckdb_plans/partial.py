@@ -33,6 +33,7 @@ from dataclasses import replace
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -67,6 +68,7 @@ from dsdb.sql.ir.scalars import (
     Scalar,
     SortKey,
     as_aggregate,
+    call_of,
     column,
     comparison,
     conjuncts_of,
@@ -83,6 +85,8 @@ with deferrable_imports():
     from dsdb.sql.duckdb.printer import render
     from dsdb.sql.plan.duckdb_plans.block_rows import block_rows, read_once
 
+GROUPING_KEYS_MAX = 31
+"""The most arguments of GROUPING."""
 _SELF_COMBINING = {
     **{name: name for name in ("min", "max", "any_value", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor")},
     "every": "bool_and",
@@ -168,6 +172,14 @@ def split_groups(
         return None
 
 
+def split_grouping_sets(block: Select, columns: frozenset[str], numbers: Iterator[int]) -> tuple[Select, Select] | None:
+    """Do as `split_groups`, but let the parts compute all grouping sets.  The block that combines them has a plain GROUP BY."""
+    try:
+        return _SetsSplitter(block, columns, numbers, None).split()
+    except _UnsplittableError:
+        return None
+
+
 def _tail(block: Select, tree: Query) -> LeafTail | None:
     """Return which rows a leaf may drop, for a block of a query that does not aggregate."""
     if not isinstance(block.first, TableInput) or block.joins or block.where:
@@ -237,6 +249,8 @@ class _Splitter:
         name, arguments, condition, result = called.name, called.arguments, called.condition, called.type
         if has_query(called) or called.order:
             raise _UnsplittableError
+        if called.overload.key == GROUPING:
+            return called
         is_additive = name == "count" and arguments == (self._disjoint,)
         if called.is_distinct and not is_additive and name not in ("min", "max", "bool_and", "bool_or", "every"):
             return self._of_distinct(called)
@@ -312,6 +326,28 @@ class _Splitter:
         name = f"p{next(self._numbers)}"
         self._outputs[name] = node
         return name
+
+
+class _SetsSplitter(_Splitter):
+    """Splits a block with grouping sets so that each part computes all of them.  The partial results then combine group by group."""
+
+    def split(self) -> tuple[Select, Select]:
+        block, keys = self._block, list(dict.fromkeys(group_keys(self._block.group)))
+        sets = [frozenset(each) for each in grouping_sets(block.group)]
+        if len(set(sets)) < len(sets) or len(keys) > GROUPING_KEYS_MAX or not all(isinstance(key, ColumnRef) for key in keys):
+            raise _UnsplittableError
+        self._set_of(make_call("grouping", keys, None))
+        final, partial = super().split()
+        if self._distinct is not None:
+            raise _UnsplittableError
+        numbers = [column(name, value.type, nullable=False) for name, value in partial.outputs if call_of(value) == GROUPING]
+        return replace(final, group=(*keys, *numbers)), replace(partial, group=block.group)
+
+    def _combined(self, called: AggregateCall) -> Scalar:
+        return self._set_of(called) if called.overload.key == GROUPING else super()._combined(called)
+
+    def _set_of(self, called: Scalar) -> Scalar:
+        return duckdb_text(self._part(called, None), called.type)
 
 
 # ---- Top-N of each group ----

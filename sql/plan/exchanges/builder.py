@@ -215,7 +215,11 @@ class StageBuilder:
         """Bring the rows that agree in some values to one task.  Few rows, and those without keys, all go to one node."""
         if rows.distribution.keeps_together(keys):
             return rows
-        return self.hashed(rows, keys) if keys and self.is_worth_repartition(rows) else self.gathered(rows)
+        return (
+            self.hashed(rows, self.sizes.spreading_keys(keys, rows.size))
+            if keys and self.is_worth_repartition(rows)
+            else self.gathered(rows)
+        )
 
     def is_worth_repartition(self, rows: Rows) -> bool:
         """Tell whether several nodes should share the work on some rows."""

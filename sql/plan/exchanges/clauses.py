@@ -19,13 +19,16 @@ from dsdb.sql.ir.properties import group_aggregates, has_volatile, is_group_aggr
 from dsdb.sql.ir.relational import Derived, GroupingList, Output, Select, SubQuery, group_keys, outputs_of
 from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, rewritten, with_columns
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey, column_for, constant
-from dsdb.sql.plan.duckdb_plans.partial import split_groups
+from dsdb.sql.plan.duckdb_plans.partial import split_grouping_sets, split_groups
 from dsdb.sql.plan.exchanges.builder import StageBuilder, after_work
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, ONE_NODE, Distribution, Rows, is_key
+from dsdb.sql.plan.exchanges.sizes import KEY_VALUES_MIN
 from dsdb.sql.plan.runs.stages import row_count
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.datum import INT64_MAX
 
+SETS_ROWS_TIMES = 4
+"""Grouping sets make each task send more rows.  That pays from so many times the rows that are worth a repartition."""
 GROUP_ROWS_MIN = 3
 """Partial aggregates do not pay if a group has fewer rows."""
 
@@ -79,14 +82,19 @@ class Clauses:
 
     # ---- Groups ----
 
-    def _groups(self, block: PlannedSelect) -> PlannedSelect:
+    def _groups(self, block: PlannedSelect, wanted: Sequence[Scalar] = ()) -> PlannedSelect:
+        """Plan GROUP BY.  wanted: keys by which the next clause needs the groups together."""
         select, builder = block.select, self._builder
         # Grouping sets have only those keys in common that stand outside their lists.
         keys = [each for each in select.group if not isinstance(each, GroupingList)]
         groups = self._sizes.groups(group_keys(select.group), block.size)
         if block.distribution.keeps_together(keys):
             return block._replace(size=groups)
-        if not self._is_each_row_a_group(keys, block.size):
+        if not keys and select.group and (planned := self._grouping_sets(block, groups)) is not None:
+            return planned
+        is_each_row_a_group, shared = self._is_each_row_a_group(keys, block.size), [key for key in keys if key in wanted]
+        keys = shared if self._sizes.groups(shared, block.size) >= KEY_VALUES_MIN and not all(map(self._sizes.hot_values, shared)) else keys
+        if not is_each_row_a_group:
             block, disjoint = self._by_counted_values(block, groups)
             parts = split_groups(block.select, frozenset(block.select.item_columns), builder.numbers, disjoint)
             if parts is not None:
@@ -95,6 +103,18 @@ class Clauses:
                 moved = builder.together(builder.derived(partial, DIVIDED, size), keys)
                 return PlannedSelect(final.reading(moved.item), moved.distribution, groups)
         return self._over(block, lambda rows: builder.together(rows, keys))._replace(size=groups)
+
+    def _grouping_sets(self, block: PlannedSelect, groups: float) -> PlannedSelect | None:
+        """Let each task compute all grouping sets of its rows, if the finest groups are too many for one node."""
+        select, builder = block.select, self._builder
+        if self._sizes.nodes == 1 or groups < SETS_ROWS_TIMES * builder.least.repartitioned_rows:
+            return None
+        if (parts := split_grouping_sets(select, frozenset(select.item_columns), builder.numbers)) is None:
+            return None
+        final, partial = parts
+        # Any single key is NULL in the groups of some sets.
+        moved = builder.hashed(builder.derived(partial, DIVIDED, block.size), group_keys(final.group))
+        return PlannedSelect(final.reading(moved.item), DIVIDED, groups)
 
     def _is_each_row_a_group(self, keys: Sequence[Scalar], rows: float) -> bool:
         """Tell whether the columns of one table alone are known to make small groups, none of which is huge."""
@@ -134,7 +154,7 @@ class Clauses:
             return self._over(block, self._builder.gathered) if block.distribution.is_divided else block
         given = outputs_of({**keys, **{name: node for node, name in outputs.items()}}) or self._builder.outputs(())
         below = replace(select.only_rows(given), group=select.group, having=select.having)
-        rows = self._result(self._groups(block._replace(select=below)))
+        rows = self._result(self._groups(block._replace(select=below), _partition_keys(select)))
         return PlannedSelect(above.reading(rows.item), rows.distribution, rows.size)
 
     # ---- Windows and DISTINCT ----

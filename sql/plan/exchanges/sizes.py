@@ -35,6 +35,8 @@ KEY_SHARE_MAX = 0.5
 """Keys that more than this share of a table's rows have do not restrict it."""
 UNKNOWN_GROUPS = 1_000.0
 """Distinct values of an expression, or of a column without statistics."""
+KEY_VALUES_MIN = 2_000
+"""Keys with so many values spread rows evenly."""
 HOT_SHARE = 0.05
 """A key that this share of the rows has is very common: one node would get much more than the others."""
 
@@ -133,6 +135,12 @@ class Sizes:
         """Return the groups that some rows form."""
         computed = sum(self._origin(column_of(key)) is None for key in keys)
         return max(min(math.prod([*self.group_factors(keys), *[UNKNOWN_GROUPS] * computed]), rows), 1.0)
+
+    def spreading_keys(self, keys: Sequence[Scalar], rows: float) -> Sequence[Scalar]:
+        """Return one of some keys that spreads the rows evenly, or else all.  Later operators more often find one key of use."""
+        known = [key for key in keys if self._origin(column_of(key)) is not None and not self.hot_values(key)]
+        best = max(known, key=lambda key: self.groups([key], rows), default=None)
+        return keys if best is None or self.groups([best], rows) < KEY_VALUES_MIN else [best]
 
     def hot_values(self, key: Scalar) -> list[tuple[Datum, float]]:
         """Return the very common values of a key, NULL among them, each with its share of the rows."""
