@@ -3,18 +3,22 @@
     python -m tests.differential.near_ties --seed 7 --count 2000
 
 DuckDB decides these by estimates (`dsdb.sql.duckdb.formulas`).  The reference is PostgreSQL.  Variances are doubles in dsdb, so for them
-it is the row executor.  Every third query also runs with its rows divided between two nodes.
+it is the row executor.  Every third query also runs with its rows divided between two nodes,
+and those of the plain DECIMAL with its numbers (`scaled_decimals`).
 """
 
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from random import Random
+from unittest import mock
 
 import click
 import psycopg
 import trio
 
 from dsdb.sql.errors import NumericOutOfRangeError, SqlError
+from dsdb.sql.execute.duckdb_queries import scaled_scans
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.table.table_rows import primary_key, rows_of
 from dsdb.sql.types.sql_type import BIGINT, INT, NUMERIC
@@ -38,10 +42,15 @@ _OPERATORS = ["<", "<=", "=", "<>", ">=", ">"]
 
 def draw_rows(chance: Random) -> list[Texts]:
     """Return the rows of the table.  Most values are small, so that their quotients tie."""
-    spread, has_odd = chance.choice([3, 3, 12, 30_000]), chance.random() < 0.4
+    spread, plain = chance.choice([3, 3, 12, 30_000]), chance.choice(["odd", "long", "short", "short", "uniform"])
 
     def small() -> int:
         return chance.randint(-spread // 3, spread)
+
+    def plain_number() -> object:
+        if plain in ("short", "uniform"):
+            return f"{small() * chance.choice([1, 10, 100])}e-{2 if plain == 'uniform' else chance.randint(0, 3)}"
+        return chance.choice(_ODD if plain == "odd" and chance.random() < 0.1 else [*_THIRDS, "1.50", "0", *[small()] * 6])
 
     def row(number: int) -> Texts:
         values = [
@@ -50,7 +59,7 @@ def draw_rows(chance: Random) -> list[Texts]:
             chance.choice(_LARGE) * chance.choice([1, 1, 3]) if chance.random() < 0.5 else small(),
             f"{small() * chance.choice([1, 5, 25, 100])}e-2",
             f"{small() * 10**12 + chance.randint(-1, 1)}e-12",
-            chance.choice(_ODD if has_odd and chance.random() < 0.1 else [*_THIRDS, "1.50", "0", *[str(small())] * 6]),
+            plain_number(),
         ]
         return [str(number), str(chance.randrange(GROUPS)), *[None if chance.random() < 0.08 else str(value) for value in values]]
 
@@ -67,7 +76,7 @@ class Generator:
         return self._chance.choice(choices)
 
     def column(self) -> str:
-        return self._one(*"iiijjddbwn")
+        return self._one(*"iiijjddbwnnn")
 
     def aggregates(self, over: str = "") -> list[str]:
         """Return the terms of a formula over groups, or over a window."""
@@ -130,6 +139,7 @@ class Generator:
         safe = f"SELECT g AS k, avg({self.column()}) AS p, coalesce(avg(d) / nullif(sum(j), 0), 1) AS q FROM t WHERE g > 4 GROUP BY g"
         outer, nested = ["p", "q"], f"(SELECT {self.formula(self.aggregates(), 1)} FROM t AS s WHERE s.g = t.g + 1)"
         extreme = f"trim_scale({self._one('min', 'max')}(({self.formula(outer)})::numeric))"
+        plain = self._one("n", "n", f"n * {self.column()}", f"abs({self.column()} - n) * 0.50", "-n * n")
         return self._one(
             f"SELECT id, {self.value(rows)} FROM t ORDER BY id",
             f"SELECT id FROM t WHERE {self.condition(rows)} ORDER BY id",
@@ -149,6 +159,8 @@ class Generator:
             f"WITH m AS ({safe}) SELECT * FROM m WHERE p > (SELECT avg(p) FROM m) UNION ALL SELECT * FROM m WHERE q < 1 ORDER BY 1",
             f"SELECT k % 4, {extreme}, sum(p), avg(q) FROM ({safe}) m GROUP BY {self._one('k % 4', 'ROLLUP (k % 4)')} ORDER BY 1",
             f"SELECT {extreme}, count(*) FILTER (WHERE {self.condition(outer)}) FROM ({safe}) m",
+            f"SELECT g / 9, sum({plain}), avg({plain}), trim_scale(max({plain})), min(n + id * 100000) FROM t GROUP BY 1 ORDER BY 1",
+            f"SELECT sum({plain}) FILTER (WHERE {plain} > i), count(*) FROM (SELECT * FROM t) t WHERE n <> {self._one(*CONSTANTS)}",
             f"SELECT k, rank() OVER (ORDER BY {self.order(self.formula(outer, 1))}) FROM ({safe}) m ORDER BY k",
         )
 
@@ -174,7 +186,10 @@ def differences(postgres: str, node: str, seed: int, count: int) -> Iterator[str
                 query = generator.query() if number % 10 else generator.spread_query()
                 expected[query] = answer(theirs, query) if number % 10 else answer(ours, f"SET executor = rows; {query}")
             given = [(query, answer(ours, f"SET executor = engine; {query}"), "one node") for query in expected]
-            given += [(query, found, "two nodes") for query, found in trio.run(_on_two_nodes, rows, list(expected)[::3])]
+            given += [(query, found, "two nodes") for query, found in trio.run(_in_process, rows, list(expected)[::3], False)]
+            with mock.patch.object(scaled_scans, "SCALED_ROWS_MIN", 1):
+                of_plain = [query for query in expected if re.search(r"\bn\b", query)]
+                given += [(query, found, "with scaled columns") for query, found in trio.run(_in_process, rows, of_plain, True)]
             for query, found, where in given:
                 if found != expected[query]:
                     yield f"{query}\n    {where}: {_first_difference(found, expected[query])}"
@@ -187,10 +202,10 @@ def _load(connection: psycopg.Connection, rows: Sequence[Texts]) -> None:
     connection.execute(f"INSERT INTO t VALUES ({'), ('.join(values)})".encode())
 
 
-async def _on_two_nodes(rows: Sequence[Texts], queries: Sequence[str]) -> list[tuple[str, object]]:
+async def _in_process(rows: Sequence[Texts], queries: Sequence[str], is_local: bool) -> list[tuple[str, object]]:
     """Return the queries with their answers, as `answer` gives them."""
     answers: list[tuple[str, object]] = []
-    async with SelectSession() as session:
+    async with SelectSession(has_all=is_local) as session:
         session.catalog, txn = FixedCatalog(TABLE), session.store.begin()
         for texts in rows:
             row = [None if text is None else parse_text(text, type_) for text, type_ in zip(texts, _TYPES.values())]

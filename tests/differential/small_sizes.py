@@ -26,7 +26,7 @@ from dsdb.flow import fragment, local_scan, scanning, task
 from dsdb.node import parts
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.duckdb.runtime import query_runner
-from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans
+from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans, scaled_scans
 from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
@@ -137,6 +137,7 @@ def small_sizes() -> Iterator[None]:
             (local_scans, "LARGE_ROWS_MIN", 1),
             (key_transfer, "PASSING_SHARE_MAX", 1),
             (text_codes, "CODED_ROWS_MIN", 1),
+            (scaled_scans, "SCALED_ROWS_MIN", 1),
             (strategy.Strategist, "choose", _distribute_sometimes),
             (printing, "Sizes", _as_for_several_nodes),
             *[(sizes.Sizes, name, _any_cost) for name in ("scan_cost", "broadcast_cost", "repartition_cost")],

@@ -35,6 +35,7 @@ from dsdb.sql.ir.relational import (
     Relational,
     Select,
     SubQuery,
+    TableInput,
     group_keys,
     outputs_of,
     own_nodes,
@@ -62,7 +63,7 @@ class _Offers:
         nodes = list(dict.fromkeys(relations_in(query)))
         self._render = render
         self._names = (f"part_{number}" for number in itertools.count(1))
-        self._closed = _closed_queries(nodes)
+        self._closed = closed_items(nodes)
         self._outputs = Counter([name for node in nodes if isinstance(node, Block) for name, _ in node.outputs])
         """How many blocks have an output of each name.  Copies of a sub-query share their names."""
         self._formulas: dict[str, Scalar] = {}
@@ -152,8 +153,8 @@ class _Offers:
         return transformed(query, pruned)
 
 
-def _closed_queries(nodes: Sequence[Relational]) -> set[str]:
-    """Return the names of the queries in FROM and WITH whose further columns a `*` would pass to a place where they count."""
+def closed_items(nodes: Sequence[Relational]) -> set[str]:
+    """Return the names of the tables and queries whose further columns a `*` would pass to a place where they count."""
     pending, closed = [nodes[0]], set[str]()
     for node in nodes:
         pending += [each.query for each in node.sub_queries]
@@ -161,7 +162,7 @@ def _closed_queries(nodes: Sequence[Relational]) -> set[str]:
         pending += [node] if isinstance(node, Select) and node.is_distinct else []
     for node in pending:
         for item in node.items if isinstance(node, Block) and node.is_star else ():
-            closed.add(item.target if isinstance(item, CteReference) else item.name if isinstance(item, Derived) else "")
+            closed.add(item.target if isinstance(item, CteReference) else item.name if isinstance(item, Derived | TableInput) else "")
             pending.append(item.query if isinstance(item, Derived) else item)
     return closed
 

@@ -22,6 +22,7 @@ import itertools
 import math
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 
@@ -47,6 +48,7 @@ with deferrable_imports():
     from dsdb.sql.duckdb.runtime.duckdb_errors import DuckdbFaultError, sql_error, streamed_error
     from dsdb.sql.duckdb.runtime.python_functions import DuckdbFunctions, with_uuids, without_uuids
     from dsdb.sql.duckdb.runtime.python_vectors import DuckdbWorkers, duckdb_workers, with_functions, with_results
+    from dsdb.sql.duckdb.runtime.scaled_columns import ScaledColumns
     from dsdb.sql.duckdb.runtime.submission import Submission, submission
 
 T = TypeVar("T")
@@ -76,6 +78,8 @@ TYPED_BATCH_ROWS = 16_384
 """Smaller batches cost more than asking DuckDB whether the result has any long values."""
 LONG_PART = 16
 """DuckDB copies values several times, and cannot spill long ones.  So these may take only this part of its memory."""
+SCALED_PART = 10
+"""The cache of `scaled_columns` may take so small a part of DuckDB's memory in addition."""
 PARALLEL_ROWS_MIN = 100_000
 """A query with fewer rows takes one worker for its functions in Python."""
 STEPS_ROWS_MIN = 30_000
@@ -170,6 +174,11 @@ class DuckdbRunner:
     def threads(self) -> int:
         """Threads of DuckDB, for all queries together."""
         return self._limits.threads
+
+    @cached_property
+    def scaled_columns(self) -> "ScaledColumns":
+        """The numbers of plain DECIMALs that queries have read."""
+        return ScaledColumns(self._limits.memory_bytes_max // SCALED_PART)
 
     def close(self) -> None:
         """Close all connections and delete the spilled files.  No query may be running."""

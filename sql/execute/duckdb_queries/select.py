@@ -34,6 +34,7 @@ from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.duckdb_queries.leaves import Gathering
 from dsdb.sql.execute.duckdb_queries.local_scans import read_scans
 from dsdb.sql.execute.duckdb_queries.query_inputs import ChangeInputs
+from dsdb.sql.execute.duckdb_queries.scaled_scans import with_scaled_scans
 from dsdb.sql.ir.scalars import ColumnRef
 from dsdb.sql.plan.duckdb_plans.select import GivenInput, LeafPlan, SelectPlan, streamed_changes
 from dsdb.sql.plan.estimates.estimate import nothing_known
@@ -170,6 +171,9 @@ class QueryRun(msgspec.Struct, eq=False):
                 for leaf in strategy.plan.leaves:
                     if calls := strategy.calls.get(leaf.input_name):
                         inputs[scan_name(leaf)] = await with_calls(inputs[scan_name(leaf)], calls, self.duckdb.threads)
+                strategy, inputs = await with_scaled_scans(
+                    strategy, inputs, self.parameters, self.duckdb.scaled_columns, self.statistics_of
+                )
         if isinstance(strategy, RunGraph):
             strategy, inputs = await self._run_graph(strategy, plan, inputs)
         if isinstance(strategy, GatherLeaves):

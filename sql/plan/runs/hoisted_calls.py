@@ -43,7 +43,7 @@ def hoist_in_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: St
     hoister = _Hoister(names, parameters, None if leaf.partial is None else leaf.partial.query)
     replace = msgspec.structs.replace
     changed = replace(leaf, filters=tuple(map(hoister.rewrite, leaf.filters)), texts={})
-    if not hoister.calls and not _passes_many(leaf, parameters, statistics_of):
+    if not hoister.calls and not passes_many(leaf, parameters, statistics_of):
         return leaf, ()
     if leaf.outputs is not None:
         changed = replace(changed, outputs=tuple([Output(name, hoister.rewrite(value)) for name, value in leaf.outputs]))
@@ -64,7 +64,7 @@ def hoist_in_query(
             continue
         hoister = _Hoister(names, parameters, gateway)
         filters = tuple(map(hoister.rewrite, leaf.filters))
-        if hoister.calls or _passes_many(leaf, parameters, statistics_of):
+        if hoister.calls or passes_many(leaf, parameters, statistics_of):
             gateway = with_scalars_rewritten(gateway, hoister.replaced)
         if hoister.calls:
             calls[leaf.input_name] = tuple(hoister.calls.values())
@@ -90,7 +90,8 @@ def _candidates(leaf: LeafPlan) -> set[str]:
     return {name for name, type_ in types.items() if type_.name in _taken_types() and not type_.is_text}
 
 
-def _passes_many(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> bool:
+def passes_many(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> bool:
+    """Tell whether so many rows pass the conditions of a leaf that it pays to compute a column for all."""
     if not leaf.filters or (statistics := statistics_of(leaf.table)) is None:
         return True
     known = estimate_leaf(leaf, parameters, statistics, None)
