@@ -119,7 +119,9 @@ class TaskRunner:
         size_bytes, sample = table.nbytes, None
         if stage.sampled is not None:
             places = range(0, len(table), len(table) // SAMPLED_VALUES + 1)
-            sample = encode_rows(table.select([stage.sampled]).take(pa.array(places, pa.int64())))
+            # `take` would first copy all batches of the column into one, even from a file.
+            column = table.select([stage.sampled])
+            sample = encode_rows(pa.concat_tables([column.slice(at, 1) for at in places or [0]]).combine_chunks())
         reply = TaskReply(task.counts(len(table)), size_bytes, task.scans, sample=sample)
         if size_bytes <= RETURNED_BYTES_MAX:
             return msgspec.structs.replace(reply, rows=encode_rows(table))
