@@ -33,7 +33,7 @@ from dsdb.kv.ids import NodeId, StoreId
 from dsdb.large_imports import deferrable_imports
 from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, Peers, RpcError
-from dsdb.sql.errors import InternalError, SqlError
+from dsdb.sql.errors import DiskFullError, InternalError, SqlError
 from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind, ScanInput, SortColumn, Stage, StageGraph, Workers
 from dsdb.sql.ports.stages import StageReport, TableScan
 from dsdb.sql.ports.transactions import ExchangeBrokenError
@@ -55,7 +55,7 @@ GATEWAY_ROWS, GATEWAY_SHARE_MIN = 300_000, 0.7
 STAGES_AT_ONCE = 2
 """Stages of one query that run at the same time.  They share the memory and the threads of each node."""
 AVOIDED_S = 10.0
-"""A node that did not answer gets no tasks for so long."""
+"""A node that did not answer, or had no room for its files, gets no tasks for so long."""
 _BROKEN = (NotLeaseholder, RangeNotFound, RangeKeyMismatch, Unavailable, InvalidRequest, DiskTrouble)
 _DECODE_REPLY = msgspec.msgpack.Decoder(TaskReply).decode
 
@@ -175,7 +175,7 @@ class GraphRunner:
         return ExchangeBrokenError(str(error))
 
     async def run_task(self, node: NodeId, request: TaskRequest) -> TaskReply:
-        """Run a task on this or another node.  Raises KvError, RpcError, SqlError."""
+        """Run a task on this or another node.  Raises KvError, RpcError, SqlError, ExchangeBrokenError."""
         if node == self.router.node_id:
             return await self.tasks.run(request)
         try:
@@ -184,6 +184,9 @@ class GraphRunner:
         except RpcError:
             self._avoided_until[node] = self._clock.now() + AVOIDED_S
             raise
+        except DiskFullError as error:
+            self._avoided_until[node] = self._clock.now() + AVOIDED_S
+            raise ExchangeBrokenError(f"node {node}: {error.message}") from error
         return reply
 
     async def running(self, asked: Queries) -> Queries:
