@@ -1,4 +1,4 @@
-"""Sessions and their settings: the time zone, the search path, settings of the application, start-up options, resets, and the executor."""
+"""Sessions and their settings: the time zone, the search path, settings of the application, start-up options, resets, and executors."""
 
 from collections.abc import Iterator
 
@@ -78,6 +78,19 @@ def executor(life: Life, name: str, value: str) -> None:
     """Set the executor of a session in dsdb alone.  A failed transaction keeps the one that it has."""
     if name in life.sessions and life.sessions[name].ours.status != "failed":
         life.ask(f"SET executor = {value}", life.sessions[name].ours)
+
+
+@kind(4)
+def choose_distribution(draw: Draw) -> Command:
+    return call("distribute", draw.pick(draw.life.sessions), draw.one("always", "always", "always", "never", "auto"))
+
+
+@command
+def distribute(life: Life, name: str, value: str) -> None:
+    """Set whether a session of dsdb runs its queries as graphs of stages.  These need DuckDB."""
+    if name in life.sessions and life.sessions[name].ours.status != "failed":
+        executor(life, name, "engine")
+        life.ask(f"SET distribute = {value}", life.sessions[name].ours)
 
 
 @kind(2)
