@@ -115,6 +115,9 @@ link-sim: $(STAMP) ## break one link after another, with everything that crosses
 doomed: $(STAMP) ## what transactions see while their node pauses and others abort them
 	$(RUN) tests.sim.doomed_sim $(SEARCH)
 
+exchange-sim: $(STAMP) ## generated queries on all nodes, with any exchanges and a fault in the middle
+	$(RUN) tests.sim.exchange_sim $(SEARCH)
+
 feed-sim: $(STAMP) ## pause a changefeed's node at each step of its sending
 	$(RUN) tests.sim.feed_sim $(SEARCH)
 

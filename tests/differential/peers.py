@@ -95,7 +95,7 @@ class Dsdb:
         except dsdb.Error as error:
             return Outcome(sqlstate=str(getattr(error, "sqlstate", "")), message=str(error))
         types = [column.type for column in shape.columns]
-        texts = tuple(tuple(_spelled(value, type_) for value, type_ in zip(row, types)) for row in rows)
+        texts = tuple(tuple(spelled(value, type_) for value, type_ in zip(row, types)) for row in rows)
         names = tuple(TypeName.TEXT if type_.name is TypeName.UNKNOWN else type_.name for type_ in types)
         return Outcome(tuple(column.name for column in shape.columns), names, texts)
 
@@ -111,7 +111,7 @@ def _text(value: bytes | None) -> str | None:
     return None if value is None else value.decode()
 
 
-def _spelled(value: object, type_: SqlType) -> str | None:
+def spelled(value: object, type_: SqlType) -> str | None:
     """Format a value of the protocol as text.  Decimals arrive as text, and intervals as lists."""
     if value is None:
         return None

@@ -102,8 +102,9 @@ def small_bulk_limits(rows_one_by_one_max: int = 0) -> contextlib.AbstractContex
 
 
 @contextlib.contextmanager
-def small_sizes() -> Iterator[None]:
+def small_sizes(seed: int = 1) -> Iterator[None]:
     """Give small limits to nodes that start within the context.  Limits of queries apply to the whole process until it ends."""
+    _chance.seed(seed)
     with contextlib.ExitStack() as stack:
         for module, name, value in (
             *SMALL_LIMITS,

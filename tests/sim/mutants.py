@@ -22,6 +22,7 @@ from tests.sim import (
     dead_span_mutants,
     doomed_mutants,
     elastic_mutants,
+    exchange_mutants,
     exclusion_mutants,
     fold_mutants,
     ingest_mutants,
@@ -85,9 +86,8 @@ def planted(first: int = 1) -> Iterator[Planted]:
         find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s, first)  # noqa: E731
         yield Planted(f"protocol: {_name(mutant.plant)}", mutant.plant.__doc__ or "", find, mutant.run)
     modules = (node_mutants, advisory_mutants, exclusion_mutants, notify_mutants, replay_mutants, schema_mutants, sequence_mutants)
-    for whole in [
-        mutant for module in (*modules, catalog_mutants, doomed_mutants, link_mutants, read_mutants) for mutant in module.MUTANTS
-    ]:
+    others = (catalog_mutants, doomed_mutants, exchange_mutants, link_mutants, read_mutants)
+    for whole in [mutant for module in (*modules, *others) for mutant in module.MUTANTS]:
         search = lambda limit_s, whole=whole: node_mutants.find(whole, limit_s, first)  # noqa: E731
         yield Planted(f"nodes: {_name(whole.plant)}", whole.plant.__doc__ or "", search, whole.run)
 

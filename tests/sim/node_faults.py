@@ -224,10 +224,11 @@ class Faults:
             self._events[f"fault: {kind}"] += 1
             simulation.model.note(kind, host.name)
             logging.getLogger("sim").info("%s %s", kind, host.name)
-            await (self._cold.strike(host) if kind == COLD else self._fault(kind, host))
+            await (self._cold.strike(host) if kind == COLD else self.strike(kind, host))
             simulation.heal()
 
-    async def _fault(self, kind: str, host: "Host") -> None:
+    async def strike(self, kind: str, host: "Host") -> None:
+        """Inject one fault.  The caller heals the network and the disks afterwards."""
         chance, simulation = self._chance, self._simulation
         match kind:
             case "crash" | "power":
