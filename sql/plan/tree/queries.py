@@ -212,9 +212,13 @@ def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Opera
     sides = map(_with_duplicates, (node.left, node.right)) if is_union and node.is_distinct else (node.left, node.right)
     left, right = (_plan_side(side, names, scope, pushed) for side in sides)
     plan = appended([left, right], request.order, scope)
-    if is_union:
-        plan = distinct(plan, [scope.planning.column(name) for name in names], scope) if node.is_distinct else plan
-    else:
+    if is_union and node.is_distinct:
+        plan = distinct(plan, [scope.planning.column(name) for name in names], scope)
+        # The names are those of the left side, whose statistics say nothing about the rows of the right one.
+        theirs = [column_for(own, scope.planning.column(name)) for name, own in zip(names, node.right.columns)]
+        rows = max(plan.estimate.rows, scope.planning.groups(theirs, right.estimate.rows))
+        plan = msgspec.structs.replace(plan, estimate=plan.estimate._replace(rows=rows))
+    elif not is_union:
         plan = SetOperation(
             columns=left.columns,
             estimate=plan.estimate._replace(rows=left.estimate.rows, startup=left.estimate.startup + right.estimate.cost),
