@@ -43,7 +43,7 @@ from dsdb.storage.wanted_columns import WantedColumns
 with deferrable_imports():
     import pyarrow.compute as pc
 
-SPANS_SCANNED_MAX = 128
+SPANS_SCANNED_MAX = 512
 """Up to this many spans are read by the transaction itself.  More, and those with many rows, are read by a stage."""
 CHILDREN_LOCKED_MAX = 64
 """A serializable action locks up to this many rows before it changes them."""
