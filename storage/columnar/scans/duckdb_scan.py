@@ -16,6 +16,7 @@ Invariants:
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
@@ -40,11 +41,11 @@ from dsdb.storage.columnar.scans.merge import (
     whole_block_columns,
     whole_region_columns,
 )
-from dsdb.storage.columnar.scans.overlay import value_bytes
+from dsdb.storage.columnar.scans.overlay import cut_layer, value_bytes
 from dsdb.storage.columnar.scans.regions import Region, Request, ScanCounts, regions, without_block
 from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
 from dsdb.storage.engine.cache_misses import CacheMiss
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, key_after
 from dsdb.storage.versions import IntentsFoundError
 
 with deferrable_imports():
@@ -87,12 +88,49 @@ class SpanColumn(NamedTuple):
 
 
 def scan_tables(blocks: Blocks, request: Request, columns: Columns, *, at_once_max: int = REGIONS_AT_ONCE_MAX) -> Iterator[Step]:
-    """Read columns, named by `field_name`, of the rows of a span.  The last step has the table; earlier ones report the bytes made so far.
+    """Read columns, named by `field_name`, of the rows of a span.  The last steps have tables; earlier ones report the bytes made so far.
 
-    Raises IntentsFoundError, after a table of the rows before the first such intent.  Raises CorruptionError.
+    Raises IntentsFoundError, after tables of the rows before the first such intent.  Raises CorruptionError.
     """
+    ends: list[Step] = []
+    try:
+        for span in _cacheable_parts(blocks, request):
+            part = request._replace(span=span, writes=cut_layer(request.writes, *span))
+            for step in _scan_span(blocks, part, columns, at_once_max):
+                if step.end > span.start:
+                    ends.append(step)
+                else:
+                    yield step._replace(end=request.span.start)
+    except IntentsFoundError:
+        yield from ends
+        raise
+    yield from ends
+
+
+def _cacheable_parts(blocks: Blocks, request: Request) -> list[Span]:
+    """Divide a span that begins or ends within a block, so that the whole blocks between can be cached together."""
+    span, (start, end) = request.span, request.span
+    if blocks.scan_cache is None or request.writes[0] or blocks.scan_cache.span(span) is not None:
+        return [span]
+    if (first := blocks.entry_at(start)) is None or first.last_key >= end:
+        return [span]
+    if first.first_key < start:
+        start = key_after(first.last_key)
+    if (last := blocks.entry_at(end)) is not None and last.first_key < end:
+        end = next((key_after(each.last_key) for each in blocks.entries(Span(start, last.first_key), reverse=True)), start)
+    return [Span(*pair) for pair in pairwise([span.start, start, end, span.end]) if pair[0] < pair[1]] if start < end else [span]
+
+
+def _scan_span(blocks: Blocks, request: Request, columns: Columns, at_once_max: int) -> Iterator[Step]:
+    """Do as `scan_tables`, with one table."""
     begin, conflict = request.span.start, None
     rows = _cached_rows(blocks, request)
+    if rows is None and request.bounds and _has_cached_regions(blocks, request):
+        # Cached without the bounds, the span serves all later scans, which then need not visit each block.
+        unbounded, every, pieces = request._replace(bounds=(), tally=None), list[Region](), list[tuple[int, pa.Array | None]]()
+        yield from _collect_regions(blocks, unbounded, at_once_max, every, pieces)
+        _combine(blocks, unbounded, every, pieces, is_whole=True)
+        rows = _cached_rows(blocks, request)
     if rows is None:
         found: list[Region] = []
         seen: list[tuple[int, pa.Array | None]] = []
@@ -134,6 +172,11 @@ def _collect_regions(
         del found[region_count:], seen[piece_count:]
         request, at_once_max = request._replace(span=Span(start, end)), 1  # so that each block ends a group
         yield Step(None, begin)
+
+
+def _has_cached_regions(blocks: Blocks, request: Request) -> bool:
+    cover = None if blocks.scan_cache is None or request.writes[0] else blocks.scan_cache.cover(request.span, blocks.number)
+    return cover is not None and request.view.ts >= cover.newest
 
 
 def _note_miss(request: Request, miss: CacheMiss) -> None:

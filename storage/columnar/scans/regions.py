@@ -164,6 +164,10 @@ def _block_and_gap(blocks: Blocks, entry: BlockEntry | None, request: Request) -
         if region is None:
             yield None
             continue
+        if not is_wanted and entry is not None and entry.rows and entry.max_ts <= ts and picker.is_plain and not picker.newest:
+            # Nothing lies over the pruned block, so its region is known without reading it.  The next scan need not look again.
+            whole = region._replace(rows=slice(0, entry.rows), decoded=DecodedColumns())
+            cache.keep_merged(segment, blocks.number, MergedDelta(picker.newest, [whole], merged_bytes(*region.over)))
         rows += len(region.over[0])
         may_keep = may_keep and rows <= KEPT_ROWS_MAX
         if may_keep:
