@@ -25,6 +25,7 @@ from dsdb.sql.ir.properties import (
 )
 from dsdb.sql.ir.relational import (
     Compound,
+    CteReference,
     Derived,
     Item,
     Join,
@@ -37,13 +38,14 @@ from dsdb.sql.ir.relational import (
     SubQuery,
     TableInput,
 )
-from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, rewritten, with_columns
+from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, relations_in, rewritten, with_columns, with_names
 from dsdb.sql.ir.scalars import (
     ColumnRef,
     Comparator,
     Comparison,
     Constant,
     Not,
+    Or,
     Parameter,
     Scalar,
     column,
@@ -52,6 +54,7 @@ from dsdb.sql.ir.scalars import (
     comparison,
     conjunction,
     conjuncts_of,
+    connected,
     negated,
     null_test,
 )
@@ -214,6 +217,41 @@ def push_filters(node: Relational, context: Context) -> Relational:
     if where is select.where and items == select.items and all(new.on is old.on for new, old in zip(joins, select.joins)):
         return select
     return replace(select, joins=tuple(joins), where=where).with_items(items)
+
+
+def filter_common_tables(node: Relational, context: Context) -> Relational:
+    """Let a query of WITH drop the rows that none of its uses wants.  The uses keep their conditions.
+
+    WITH w AS (SELECT year, … GROUP BY year) … FROM w a, w b WHERE a.year = 2001 AND b.year = 2002
+        ─▶   WITH w AS (SELECT year, … WHERE year = 2001 OR year = 2002 GROUP BY year) …
+    """
+    if not isinstance(node, Query) or not node.ctes:
+        return node
+    ctes, uses = list(node.ctes), _conditions_of_uses(node)
+    for at, cte in enumerate(ctes):
+        if cte.recursion or cte.is_materialized or len(cte.columns) != len(cte.query.columns) or context.must_run_once(cte):
+            continue
+        for place, name in enumerate(cte.query.columns):
+            wanted = [_of_column(own, use.columns[place], name) for use, own in uses if use.target == cte.name]
+            if wanted and None not in wanted:
+                query = _with_condition(ctes[at].query, connected(Or, list(dict.fromkeys(filter(None, wanted)))))
+                ctes[at] = ctes[at] if query is None else replace(ctes[at], query=query)
+    return node if all(new is old for new, old in zip(ctes, node.ctes)) else replace(node, ctes=tuple(ctes))
+
+
+def _conditions_of_uses(query: Query) -> list[tuple[CteReference, list[Scalar]]]:
+    """Return each use of a query of WITH, with conditions that hold for all its rows that matter."""
+    found: list[tuple[CteReference, list[Scalar]]] = []
+    for node in relations_in(query):
+        for use in [each for each in node.inputs() if isinstance(each, CteReference)]:
+            is_filtered = isinstance(node, Select) and use in preserved_items(node)
+            found.append((use, conjuncts_of(node.where) if isinstance(node, Select) and is_filtered else []))
+    return found
+
+
+def _of_column(conditions: Sequence[Scalar], name: str, new_name: str) -> Scalar | None:
+    """Return the conditions on one column alone that cannot fail, for another column."""
+    return conjunction([with_names(each, {name: new_name}) for each in conditions if column_names([each]) == {name} and is_harmless(each)])
 
 
 def _with_having_pushed(select: Select) -> Select:

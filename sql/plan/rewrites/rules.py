@@ -31,7 +31,14 @@ from dsdb.sql.plan.rewrites.conditions import (
 from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_contradictions
 from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
-from dsdb.sql.plan.rewrites.filters import imply_equalities, imply_in_sub_queries, imply_not_null, make_joins_inner, push_filters
+from dsdb.sql.plan.rewrites.filters import (
+    filter_common_tables,
+    imply_equalities,
+    imply_in_sub_queries,
+    imply_not_null,
+    make_joins_inner,
+    push_filters,
+)
 from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
 from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
@@ -48,6 +55,7 @@ _CONDITIONS = _JOINS | _CLAUSES | _FILTERS
 RULES: Sequence[tuple[Rule, int]] = (
     # First, so that the other rules see all tables and conditions of a block together.
     (inline_common_tables, _WITH),
+    (filter_common_tables, _WITH),
     (join_compared_rows, _SUB_QUERIES),
     (merge_sub_queries, _DERIVED),
     # Before the normal form, which the remaining branch of a CASE then gets too.
