@@ -334,7 +334,7 @@ class _SetsSplitter(_Splitter):
     def split(self) -> tuple[Select, Select]:
         block, keys = self._block, list(dict.fromkeys(group_keys(self._block.group)))
         sets = [frozenset(each) for each in grouping_sets(block.group)]
-        if len(set(sets)) < len(sets) or len(keys) > GROUPING_KEYS_MAX or not all(isinstance(key, ColumnRef) for key in keys):
+        if len(set(sets)) < len(sets) or not 0 < len(keys) <= GROUPING_KEYS_MAX or not all(isinstance(key, ColumnRef) for key in keys):
             raise _UnsplittableError
         self._set_of(make_call("grouping", keys, None))
         final, partial = super().split()
