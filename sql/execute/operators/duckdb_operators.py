@@ -22,6 +22,7 @@ from functools import cached_property, partial
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators.duckdb_runs import gathered, row_parts, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -48,6 +49,8 @@ DUCKDB_RUNS_MAX = 64
 """The row executor tries a query again after this many runs in DuckDB, at the latest."""
 FULL_BUDGET_RUNS = 32
 """A query that is expected to exceed its budget gets all of it only after this many runs in DuckDB, and a part after fewer."""
+REPEATED_RUNS = 8
+"""Once a query has used up its budget, so many further runs with the same parameters go to DuckDB: the tables have hardly changed."""
 RECHECK_COST = 1_000_000
 """The work that the row executor spends on a query in which DuckDB has met a bad value.  Most such errors are right."""
 EXPLAINING = "explaining"
@@ -75,6 +78,8 @@ class Trials:
         """How many of the next runs go straight to DuckDB."""
         self._failures = 0
         """Tries that have failed since the last success."""
+        self._repeats, self._failed_parameters = 0, 0
+        """The last so many of `duckdb_runs` are only for the parameters with this hash."""
 
     @cached_property
     def by_rows(self) -> Producer:
@@ -85,7 +90,9 @@ class Trials:
         """Return the query's rows, or None if DuckDB must run it."""
         if self.duckdb_runs:
             self.duckdb_runs -= 1
-            return None
+            if self.duckdb_runs >= self._repeats or _hash_of_parameters(run) == self._failed_parameters:
+                return None
+            self.duckdb_runs = 0
         budget = self._budget
         if self._is_unlikely:
             budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, DUCKDB_COST), budget)
@@ -98,11 +105,18 @@ class Trials:
             clear_frames(error)
             # DuckDB can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures = min(self._failures + 1, DUCKDB_RUNS_MAX.bit_length())
-            self.duckdb_runs = min(2**self._failures - (0 if self._is_unlikely else 2), DUCKDB_RUNS_MAX)
+            runs = min(2**self._failures - (0 if self._is_unlikely else 2), DUCKDB_RUNS_MAX)
+            is_repeatable = not (self._is_unlikely or self._adaptive.in_duckdb.is_correlated or is_statement_heavy())
+            self.duckdb_runs = max(runs, REPEATED_RUNS if is_repeatable else 0)
+            self._repeats, self._failed_parameters = self.duckdb_runs - runs, _hash_of_parameters(run) if is_repeatable else 0
             return None
         self._failures, self._is_unlikely = 0, False
         run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
         return rows
+
+
+def _hash_of_parameters(run: Run) -> int:
+    return hash(tuple(run.values[: len(run.values) - len(STATEMENT_VALUES)]))
 
 
 async def duckdb_result(query: DuckdbQuery, run: Run, execution: Execution, compile_: Compiler) -> Result:

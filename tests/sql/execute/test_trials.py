@@ -7,8 +7,9 @@ from typing import Any, cast
 import pytest
 import trio
 
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import DivisionByZeroError
-from dsdb.sql.execute.operators.duckdb_operators import Trials
+from dsdb.sql.execute.operators.duckdb_operators import REPEATED_RUNS, Trials
 from dsdb.sql.execute.operators.run import ALL, Meter, Run
 from dsdb.sql.plan.operators import Adaptive, Estimate
 from dsdb.sql.session.state.attempt import Pace
@@ -41,6 +42,28 @@ def test_the_budget_grows_with_the_runs_in_duckdb() -> None:
 
 def test_a_query_that_was_overestimated_stays_with_the_rows() -> None:
     assert _tries(3_000, 7) == [(2, 2_000), (5, 4_000), (6, BUDGET), (7, BUDGET)]
+
+
+def test_a_failed_trial_is_repeated_at_once_only_with_other_parameters() -> None:
+    unused, tries = cast(Any, None), list[object]()
+
+    async def produce(run: Run, wanted: int) -> list:
+        tries.append(run.values[0])
+        run.meter.spend(10**6 if run.values[0] == "common" else 1)
+        return []
+
+    in_duckdb = cast(Any, SimpleNamespace(is_correlated=False))
+    adaptive = Adaptive(columns=(), estimate=Estimate(1, 1), by_rows=unused, in_duckdb=in_duckdb, budget=BUDGET, duckdb_runs=0)
+    trials = Trials(adaptive, SimpleNamespace(rows=lambda _: produce))
+
+    def tried(*parameters: str) -> list[object]:
+        tries.clear()
+        for now, parameter in enumerate(parameters):
+            trio.run(trials.rows, Run(unused, (parameter, *[now] * len(STATEMENT_VALUES)), unused, Meter(ALL, False, Pace())))
+        return tries
+
+    assert tried("common", "common", "common", "rare", "rare") == ["common", "rare", "rare"]
+    assert tried(*["common"] * (REPEATED_RUNS + 2)) == ["common", "common"]
 
 
 SETUP = """
