@@ -81,6 +81,8 @@ class RunLocally(msgspec.Struct, frozen=True, kw_only=True, tag="local"):
     calls: Mapping[str, tuple[ColumnCall, ...]]
     table_rows: Mapping[str, int]
     """The most rows that each leaf is expected to read."""
+    passing_shares: Mapping[str, float]
+    """Of the large leaves that are joined and have conditions, the share of these rows that is expected to pass."""
 
 
 class RunGraph(msgspec.Struct, frozen=True, kw_only=True, tag="graph"):
@@ -142,7 +144,8 @@ class Strategist(msgspec.Struct, frozen=True):
         if not is_local:
             return await self.gather(query)
         printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, self.parameters, self.statistics_of)
-        return RunLocally(plan=plan, scans=scans, printed=printed, calls=calls, table_rows=table_rows)
+        shares = await run_in_thread_if_heavy(self._passing_shares, plan, table_rows) if plan.edges else {}
+        return RunLocally(plan=plan, scans=scans, printed=printed, calls=calls, table_rows=table_rows, passing_shares=shares)
 
     async def graph(self, query: SelectPlan, *, is_local: bool = False, is_narrow: bool = True) -> RunGraph | None:
         """Plan a graph of stages; None if it is not worth it, or cannot run.  is_local: the query could run locally instead."""
@@ -221,6 +224,11 @@ class Strategist(msgspec.Struct, frozen=True):
             statistics, tables = self.statistics_of(leaf.table), 1 if leaf.group is None else len(leaf.group.ids)
             found[leaf.input_name] = self.runner.seen_rows(scan.spans) or (0 if statistics is None else statistics.rows * tables)
         return found
+
+    def _passing_shares(self, plan: SelectPlan, table_rows: Mapping[str, int]) -> dict[str, float]:
+        large = [leaf for leaf in plan.leaves if leaf.filters and table_rows[leaf.input_name] >= LARGE_ROWS_MIN]
+        known = {leaf.input_name: estimate_leaf(leaf, self.parameters, self.statistics_of(leaf.table), None) for leaf in large}
+        return {name: each.rows / max(each.rows_read, 1.0) for name, each in known.items() if each.is_known}
 
     def _estimates(self, plan: SelectPlan, scans: Sequence[TableScan]) -> dict[str, LeafEstimate]:
         return {

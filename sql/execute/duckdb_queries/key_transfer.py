@@ -4,8 +4,8 @@
 
 DuckDB knows only the number of rows of an Arrow table.  It takes every filter to leave a fifth of them, and passes no join keys to
 its scans.  So this module goes from the smallest input to the largest, and filters each by the keys of those before it [Yang et al.,
-"Predicate transfer", 2024].  A large scan is read only in its turn, and skips the blocks that have none of the keys.  The rows decide,
-and no statistics: it counts them, and tries each filter on a sample.
+"Predicate transfer", 2024].  A large scan is read only in its turn, and skips the blocks that have none of the keys.  It counts the
+rows, and tries each filter on a sample.  Statistics only tell how soon a large table with conditions of its own has its turn.
 
 Invariants:
 - The query is unchanged, and gives the same result over the remaining rows (`dsdb.sql.plan.duckdb_plans.join_keys`).
@@ -34,7 +34,7 @@ WHOLE_ROWS_MAX = 1_000_000
 PASSING_SHARE_MAX = 0.4
 """If more rows pass a filter, copying them costs more than it saves."""
 CONDITIONS_SHARE = 0.5
-"""The share of its rows that a table's own conditions are taken to leave.  It decides only the order of the tables."""
+"""The share of its rows that a table's own conditions are taken to leave, without an estimate.  It decides only the order of the tables."""
 LISTED_KEYS_MAX = 10_000
 """Up to so many keys are each compared with the values of a block.  Of more, only the least and the greatest are."""
 
@@ -60,6 +60,8 @@ class JoinInput(msgspec.Struct, kw_only=True):
     """Whether it has only some rows of a table."""
     passing: Callable[[pa.Table, Sequence[str]], Awaitable[pa.Table]] | None = None
     """Returns some columns of those of its rows that pass its conditions, if it has any."""
+    passing_share: float = CONDITIONS_SHARE
+    """The share of its rows that are expected to pass these."""
     filters: list[Filter] = []
     """The keys of the inputs before it."""
 
@@ -71,7 +73,7 @@ class JoinInput(msgspec.Struct, kw_only=True):
     @property
     def expected_rows(self) -> float:
         """The rows that will remain."""
-        return self.size * (1.0 if self.passing is None else CONDITIONS_SHARE) * math.prod(each.share for each in self.filters)
+        return self.size * (1.0 if self.passing is None else self.passing_share) * math.prod(each.share for each in self.filters)
 
 
 async def transfer_keys(inputs: Mapping[str, JoinInput], edges: Sequence[KeyEdge], large_rows: float, threads: int) -> bool:

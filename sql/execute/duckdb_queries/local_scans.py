@@ -13,7 +13,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, transfer_keys, with_key_bounds
+from dsdb.sql.execute.duckdb_queries.key_transfer import CONDITIONS_SHARE, Filter, JoinInput, transfer_keys, with_key_bounds
 from dsdb.sql.functions.python_udfs import udfs_in
 from dsdb.sql.ir.evaluate import compile_row, is_evaluable
 from dsdb.sql.ir.rewriting import column_names
@@ -36,7 +36,12 @@ FEW_ROWS_MAX = 200
 
 
 async def read_scans(
-    strategy: RunLocally, parameters: Sequence[Datum], txn: Transaction, runner: StageRunner, duckdb: DuckdbRunner, report: QueryReport
+    strategy: RunLocally,
+    parameters: Sequence[Datum],
+    txn: Transaction,
+    runner: StageRunner,
+    duckdb: DuckdbRunner,
+    report: QueryReport,
 ) -> dict[str, pa.Table] | None:
     """Return the scans, by `scan_name`, without most rows that join with nothing; None if they are too large, or not all here any more."""
     plan, bytes_left = strategy.plan, duckdb.exchange_bytes_max
@@ -65,6 +70,7 @@ async def read_scans(
                 read=partial(read_large, leaf.input_name),
                 is_restricted=bool(leaf.filters) or leaf.access.is_narrowed,
                 passing=partial(_keys, leaf, parameters=parameters, duckdb=duckdb) if leaf.filters else None,
+                passing_share=strategy.passing_shares.get(leaf.input_name, CONDITIONS_SHARE),
             )
             for leaf in plan.leaves
         }
