@@ -255,11 +255,11 @@ class LatePlan(NamedTuple):
 class EarlyValues(Protocol):
     """Finds the sub-queries that run before a query, and plans them and the rest when a run needs that.
 
-    after: the number of parameters before theirs.  table_count: of the query.  compiled: the executor's cache of the plans.
+    after: the number of parameters before theirs.  tables: of the query.  compiled: the executor's cache of the plans.
     """
 
     after: int
-    table_count: int
+    tables: Sequence[TableDescriptor]
     compiled: dict[object, list[Any]]
 
     @property

@@ -100,7 +100,7 @@ class ExplainPlan:
                 await analysis.plan_stages(execution)
             services, values = execution.services, None if self._unbound else execution.parameters
             facts = Facts(tree.names, analysis.stages, analysis.counts, services.runner.node_id, values, services.statistics.of)
-            describer = Describer(facts._replace(replanned=analysis.replanned), has_costs=options.has_costs)
+            describer = Describer(facts._replace(replanned=analysis.replanned, may_read=viewer.may_read), has_costs=options.has_costs)
             with spending(Purpose.PLANNING):
                 node = describer.node(tree.root, (values or ())[: -len(STATEMENT_VALUES)])
                 stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)

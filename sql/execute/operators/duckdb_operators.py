@@ -240,7 +240,7 @@ async def _part(
         return _CompiledPart(plan(run.values), compile_)
 
     with spending(Purpose.PLANNING):
-        return known() or await plan_once((early, key), known, make, keep, TABLE_TOKENS * early.table_count, is_long=is_statement_heavy())
+        return known() or await plan_once((early, key), known, make, keep, TABLE_TOKENS * len(early.tables), is_long=is_statement_heavy())
 
 
 def _is_worth_running(plan: _CompiledPart, value: EarlyValue) -> bool:

@@ -12,10 +12,12 @@ from collections import ChainMap
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+import msgspec
+
 import dsdb.sql.plan.operators as ops
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.catalog.descriptors import IndexDescriptor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.ir.scalars import Scalar, SortKey, routine_of
 from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import index_paths
@@ -30,6 +32,7 @@ from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
 from dsdb.storage.datum import Datum
 
+HIDDEN = "<hidden: it has values of sub-queries>"
 _WAITS = {RowWait.NOWAIT: "NOWAIT", RowWait.SKIP: "SKIP LOCKED"}
 _AGGREGATES = {"Sorted": "GroupAggregate", "Hashed": "HashAggregate", "Plain": "Aggregate"}
 _TAKING_FILTERS = ("Scan", "Join", "Loop", "Aggregate", "Result")
@@ -50,6 +53,8 @@ class Facts(NamedTuple):
     """The parameters of the run, with the statement values; for pruning."""
     statistics_of: StatisticsOf = nothing_known
     replanned: Mapping[ops.Operator, ops.Replanned] = {}
+    may_read: Callable[[TableDescriptor], bool] = lambda _: False
+    """Whether the user may see the values of a table.  A view or a policy may read other tables too."""
 
 
 class Describer:
@@ -206,7 +211,7 @@ class Describer:
 
     def _duckdb_query(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
         values, rest, given = self._facts.replanned.get(query, ops.Replanned(()))
-        node = self._in_duckdb(query, parameters) if rest is None else self._with_values(rest, given)
+        node = self._in_duckdb(query, parameters) if rest is None else self._with_values(query, rest, given)
         for number, value in enumerate(values):
             node.children.insert(number, self.node(value, parameters))
             node.children[number].heading = f"Early Value {number + 1}"
@@ -214,10 +219,14 @@ class Describer:
             node.details["Early Values"] = f"{count}; a run plans the query again with them"
         return node
 
-    def _with_values(self, plan: ops.Operator, values: Sequence[Datum]) -> Node:
-        """Describe a plan that has further parameters."""
-        facts, self._facts = self._facts, self._facts._replace(values=values)
-        node, self._facts = self.node(plan, values[: -len(STATEMENT_VALUES)]), facts
+    def _with_values(self, query: ops.DuckdbQuery, rest: ops.Operator, values: Sequence[Datum]) -> Node:
+        """Describe the plan that has the early values of a query as parameters.  Hide them if they may come from forbidden rows."""
+        facts, early = self._facts, query.early_values
+        assert early is not None, "it has been planned again"
+        is_shown = all(map(facts.may_read, early.tables))
+        stages = facts.stages if is_shown else {key: list(map(_without_values, own)) for key, own in facts.stages.items()}
+        self._facts = facts._replace(values=values, stages=stages)
+        node, self._facts = self.node(rest, values[: -len(STATEMENT_VALUES) if is_shown else early.after]), facts
         return node
 
     def _in_duckdb(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
@@ -403,6 +412,10 @@ class Describer:
             if isinstance(part, ops.Subplan):
                 self._printer(node, parameters).name_subplan(part)
         return node
+
+
+def _without_values(stage: StageLines) -> StageLines:
+    return msgspec.structs.replace(stage, keys=stage.keys and HIDDEN, sql=stage.sql and HIDDEN, calls=())
 
 
 def _join(method: str, kind: ops.JoinKind) -> Node:

@@ -24,6 +24,7 @@ import msgspec
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ir.relational import (
     CommonTable,
     CteReference,
@@ -66,7 +67,8 @@ class _EarlyValues:
 
     def __init__(self, query: Query, scope: Scope, results: tuple[ResultColumn, ...], plan: PlanPart) -> None:
         self._query, self._scope, self._results, self._plan = query, scope, results, plan
-        self.after, self.table_count = scope.count, len(scope.planning.sources)
+        self.after = scope.count
+        self.tables: Sequence[TableDescriptor] = [source.table for source in scope.planning.sources.values()]
         self.compiled: dict[object, list[Any]] = {}
 
     @cached_property

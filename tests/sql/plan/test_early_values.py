@@ -114,3 +114,17 @@ def test_an_index_search_narrows_a_scan_beside_a_large_join(database):
 def test_explain_shows_the_values_and_the_plan_for_them(database):
     assert "Early Values: 1" in "".join(explained(database, LAST_DAYS, "engine", "COSTS OFF"))
     assert re.search(r"keys: \(292\).*Early Value 1", "".join(explained(database, LAST_DAYS, "engine")))
+
+
+@pytest.mark.parametrize("executor", ["auto", "engine"])
+def test_explain_hides_a_value_that_only_a_view_may_read(database, executor):
+    query, role = f"SELECT * FROM {executor}_total", f"{executor}_guest"
+    with database.clone() as own:
+        own.execute(f"CREATE VIEW {executor}_total AS SELECT sum(amount) FROM sales WHERE code > (SELECT 'c999' || min(name) FROM shops)")
+        own.execute(f"CREATE ROLE {role}; GRANT SELECT ON {executor}_total TO {role}")
+        assert "c999shop" in "".join(explained(own, query, executor))
+        own.execute(f"SET ROLE {role}")
+        for options in ("ANALYZE", "ANALYZE, FORMAT JSON"):
+            shown = str(explained(own, query, executor, options))
+            assert "Early Value" in shown, shown
+            assert "c999shop" not in shown, shown
