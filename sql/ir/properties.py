@@ -189,6 +189,21 @@ def is_harmless(condition: Scalar) -> bool:
     return True
 
 
+def fails_alike(condition: Scalar) -> bool:
+    """Tell whether a condition fails for all rows or for none, as `year = $1 + 1` does.  So more rows may be tested by it."""
+
+    def fixed(node: Scalar) -> Scalar | None:
+        nodes = own_nodes(node)
+        is_fixed = not any(
+            isinstance(each, ColumnRef | SubQuery | AggregateCall) or is_volatile(each) or is_awaited(each) for each in nodes
+        )
+        return Constant(None, type=node.type) if is_fixed else None
+
+    # Only the operands of the whole condition are replaced.  One within an OR may be guarded by another branch.
+    operands = [fixed(each) or each for each in condition.operands] if isinstance(condition, Comparison | InList) else None
+    return is_harmless(condition if operands is None else condition.with_operands(operands))
+
+
 def needs_guard(condition: Scalar) -> bool:
     """Tell whether a condition parses a column, divides by one, or takes its root or logarithm.  Other calls seldom fail."""
     return any(_is_partial(node) and column_names(node.operands[-1:]) for node in own_nodes(condition))

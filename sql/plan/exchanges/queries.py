@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import cast
 
-from dsdb.sql.ir.properties import has_volatile, is_grouped, is_harmless, window_calls
+from dsdb.sql.ir.properties import fails_alike, has_volatile, is_grouped, window_calls
 from dsdb.sql.ir.relational import (
     Block,
     CommonTable,
@@ -186,7 +186,7 @@ class Planner:
 
     def _filtered(self, rows: Rows, conditions: Sequence[Scalar]) -> Rows:
         """Test the conditions on one operand before it is sent anywhere.  Those on a table are part of its scan."""
-        own = [each for each in conditions if is_harmless(each) and set() < column_names([each]) <= set(rows.columns)]
+        own = [each for each in conditions if fails_alike(each) and set() < column_names([each]) <= set(rows.columns)]
         if not own or not rows.distribution.is_divided or self._builder.leaf_of(rows.item):
             return rows
         select = Select(self._builder.outputs(rows.columns), rows.item, where=conjunction(own))

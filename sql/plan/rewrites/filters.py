@@ -13,6 +13,7 @@ from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.ir.implication import rejects_null
 from dsdb.sql.ir.properties import (
+    fails_alike,
     group_aggregates,
     has_effects,
     has_unseen_spellings,
@@ -250,8 +251,8 @@ def _conditions_of_uses(query: Query) -> list[tuple[CteReference, list[Scalar]]]
 
 
 def _of_column(conditions: Sequence[Scalar], name: str, new_name: str) -> Scalar | None:
-    """Return the conditions on one column alone that cannot fail, for another column."""
-    return conjunction([with_names(each, {name: new_name}) for each in conditions if column_names([each]) == {name} and is_harmless(each)])
+    """Return the conditions on one column alone that cannot fail for some rows only, for another column."""
+    return conjunction([with_names(each, {name: new_name}) for each in conditions if column_names([each]) == {name} and fails_alike(each)])
 
 
 def _with_having_pushed(select: Select) -> Select:
