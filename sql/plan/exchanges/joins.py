@@ -76,11 +76,18 @@ class Joins:
         self._builder = builder
         self._sizes = builder.sizes
 
-    def plan(self, items: Sequence[Operand], where: Sequence[Conjunct], results: Sequence[Operand], needed: Collection[str]) -> "Joined":
-        """Join the items of a block.  results: the rows of sub-queries in its outputs; needed: the columns that these use."""
+    def plan(
+        self,
+        items: Sequence[Operand],
+        where: Sequence[Conjunct],
+        results: Sequence[Operand],
+        needed: Collection[str],
+        group: Sequence[Scalar] = (),
+    ) -> "Joined":
+        """Join the items of a block.  results: the rows of sub-queries in its outputs; needed: their columns; group: its keys."""
         operands = [*items, *[operand for conjunct in where for operand in conjunct.operands], *results]
         pairs = _inner_pairs(items, where)
-        choice = self._cheapest(operands, pairs)
+        choice = self._cheapest(operands, pairs, group)
         later = self._joined_later(choice, operands, pairs, needed)
         early_items, late_items = _divided_items(items, choice.driver, later, pairs)
         early_columns = {name for item in early_items for name in item.rows.columns}
@@ -93,7 +100,7 @@ class Joins:
         block = self.plan(early_items, early_where, (), used).block
         select = block.select.only_rows(self._builder.outputs([name for name in block.select.item_columns if name in used]))
         rows = self._builder.derived(select, block.distribution.through(select.outputs), block.size)
-        return self.plan([Operand(rows, JoinSide.INNER), *late_items], late_where, results, needed)
+        return self.plan([Operand(rows, JoinSide.INNER), *late_items], late_where, results, needed, group)
 
     def full_join(self, left: Rows, right: Rows, on: Scalar | None) -> PlannedSelect:
         """Plan a FULL JOIN.  Both sides keep their rows, so neither may be broadcast."""
@@ -110,9 +117,11 @@ class Joins:
 
     # ---- The choice ----
 
-    def _cheapest(self, operands: Sequence[Operand], pairs: Sequence[Pair]) -> _Choice:
+    def _cheapest(self, operands: Sequence[Operand], pairs: Sequence[Pair], group: Sequence[Scalar]) -> _Choice:
         costs = {each: 0.0 if each.is_lateral else self._builder.broadcast_cost(each.rows) for each in operands}
         driver = max([each for each in operands if each.is_preserved], key=lambda each: (each.rows.distribution.is_divided, costs[each]))
+        for operand in costs:
+            costs[operand] += self._sizes.repeated_groups_cost([key for key in group if _is_of(operand, key)], driver.rows.size)
         choices = [_Choice(sum(costs.values()) - costs[driver], driver, {})]
         if self._sizes.nodes > 1 and any(each.rows.distribution.is_divided for each in operands):
             for equal in _classes(pairs, [pair[0] for each in operands for pair in each.pairs]):

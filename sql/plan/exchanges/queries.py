@@ -171,7 +171,8 @@ class Planner:
         rest = with_own_scalars(
             rest, partial(self._with_operands, outer=columns, found=results) if has_local_results else self._with_sub_queries
         )
-        block, placed = self._joins.plan(items, where, results, column_names([*rest.results, *group_keys(rest.group), *rest.counts]))
+        group = group_keys(rest.group)
+        block, placed = self._joins.plan(items, where, results, column_names([*rest.results, *group, *rest.counts]), group)
         rest = with_own_scalars(rest, partial(with_placed_rows, items=placed)) if results else rest
         return block._replace(select=replace(rest, first=block.select.first, joins=block.select.joins, where=block.select.where))
 

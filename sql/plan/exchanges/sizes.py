@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Query, ValuesList
-from dsdb.sql.ir.rewriting import columns_in, relations_in
+from dsdb.sql.ir.rewriting import column_names, columns_in, relations_in
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_of
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import WIDTH_DEFAULT, LeafEstimate
@@ -25,6 +25,8 @@ SCAN_BYTE_NS, SEND_BYTE_NS = 0.25, 2.0
 """The cost of a byte that a node reads from its own replica, and of one that it sends or receives."""
 TEST_ROW_NS, JOIN_ROW_NS, BUCKET_ROW_NS = 10.0, 25.0, 25.0
 """The cost of a row in the conditions of a scan, in a hash join, and in a repartition."""
+GROUP_NS, GROUP_BYTE_NS = 500.0, 15.0
+"""The cost of a partial group and of each byte of its keys: to make it, to send it, and to merge it."""
 SPILL_TIMES = 4
 """Rows that do not fit into a node's memory cost so many times as much."""
 MEMORY_PART = 4
@@ -170,6 +172,12 @@ class Sizes:
         """Return the cost of sending and receiving a share of the rows, and of joining them."""
         row_ns = 2 * self.width_bytes(rows.columns) * SEND_BYTE_NS + BUCKET_ROW_NS + JOIN_ROW_NS
         return 2 * STAGE_NS + rows.size * row_ns / self.nodes
+
+    def repeated_groups_cost(self, keys: Sequence[Scalar], rows: float) -> float:
+        """Return what it costs that each node has nearly all groups by the columns of a broadcast table, and not only its share."""
+        groups = self.groups(keys, rows)
+        repeated = min(groups, rows / self.nodes) - groups / self.nodes
+        return repeated * (GROUP_NS + self.width_bytes(column_names(keys)) * GROUP_BYTE_NS)
 
     def _with_spilling(self, cost: float, size_bytes: float) -> float:
         return cost * SPILL_TIMES if size_bytes * MEMORY_PART > self._memory_bytes else cost
