@@ -24,7 +24,7 @@ import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.caches.column_cache import ColumnCache, Cover, merged_bytes
+from dsdb.storage.columnar.caches.column_cache import Cover, merged_bytes
 from dsdb.storage.columnar.format.chunk import Patch
 from dsdb.storage.columnar.format.directory_entry import Extents
 from dsdb.storage.columnar.scans.merge import (
@@ -205,8 +205,6 @@ def _cached_rows(blocks: Blocks, request: Request) -> SpanRows | None:
         return None
     found: SpanRows | None = cache.span(request.span)
     if found is None or found.cover is None or not found.cover.is_same(blocks.number, request.view.ts):
-        found = _of_cached_segments(blocks, cache, request) if request.bounds else None
-    if found is None:
         return None
     entries = found.extents.entries
     excluded = {entries[at].last_key for at in found.extents.excluded(request.bounds)}
@@ -215,25 +213,8 @@ def _cached_rows(blocks: Blocks, request: Request) -> SpanRows | None:
         request.tally.read += len(entries) - len(excluded)
     if not excluded:
         return found
-    left = [
-        without_block(region) if is_excluded else region
-        for region in found.regions
-        if not (is_excluded := region.entry is not None and region.entry.last_key in excluded) or region.over[0]
-    ]
+    left = [without_block(region) if region.entry is not None and region.entry.last_key in excluded else region for region in found.regions]
     return _combine(blocks, request, left, [piece for region in left for piece in _pieces_of(region)], is_whole=False)
-
-
-def _of_cached_segments(blocks: Blocks, cache: ColumnCache, request: Request) -> SpanRows | None:
-    """Combine and cache all rows of a span whose segments are all cached.  A scan that prunes blocks never has these rows itself."""
-    cover, ts = cache.cover(request.span, blocks.number), request.view.ts
-    if cover is None or ts < cover.newest:
-        return None
-    found: list[Region] = []
-    for segment in cover.segments:
-        merged = cache.merged(segment, blocks.number, ts)
-        assert merged is not None, "the cover has found it"
-        found += merged
-    return _combine(blocks, request._replace(bounds=()), found, [piece for region in found for piece in _pieces_of(region)], is_whole=True)
 
 
 def _combine(

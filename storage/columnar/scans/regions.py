@@ -177,10 +177,6 @@ def _block_and_gap(blocks: Blocks, entry: BlockEntry | None, request: Request) -
         yield region
     if may_keep and picker.is_plain:
         cache.keep_merged(segment, blocks.number, MergedDelta(picker.newest, made, size_bytes))
-    elif not is_wanted and entry is not None and entry.max_ts <= ts and picker.is_plain and not picker.newest:
-        # No version lies over the pruned block, so its whole region is known without reading it.  Later scans need not search the delta.
-        whole = _block_region(blocks, entry, request._replace(bounds=()), request.span, NO_WRITES)
-        cache.keep_merged(segment, blocks.number, MergedDelta(picker.newest, [whole._replace(decoded=DecodedColumns())], 0))
 
 
 def without_block(region: Region) -> Region:
