@@ -32,7 +32,7 @@ from dsdb.sql.plan.tree.duckdb_parts import DUCKDB_COST, DUCKDB_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
 from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG, clear_frames
 from dsdb.sql.resources.planning_work import TABLE_TOKENS, plan_once
-from dsdb.sql.resources.worker_thread import BYTES_MAX, is_statement_heavy
+from dsdb.sql.resources.worker_thread import BYTES_MAX, are_heavy, is_statement_heavy
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.execution import Execution
@@ -106,7 +106,7 @@ class Trials:
             # DuckDB can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures = min(self._failures + 1, DUCKDB_RUNS_MAX.bit_length())
             runs = min(2**self._failures - (0 if self._is_unlikely else 2), DUCKDB_RUNS_MAX)
-            is_repeatable = not (self._is_unlikely or self._adaptive.in_duckdb.is_correlated or is_statement_heavy())
+            is_repeatable = not (self._is_unlikely or self._adaptive.in_duckdb.is_correlated or are_heavy(run.values))
             self.duckdb_runs = max(runs, REPEATED_RUNS if is_repeatable else 0)
             self._repeats, self._failed_parameters = self.duckdb_runs - runs, _hash_of_parameters(run) if is_repeatable else 0
             return None

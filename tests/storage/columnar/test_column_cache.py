@@ -328,10 +328,10 @@ def test_a_span_with_skipped_blocks_is_not_cached(world: World, reader: Counting
     assert reader.read(bounds=bounds)[0][-1] == 100, "the cached batch may have more rows"
 
 
-def test_skipped_blocks_without_newer_rows_are_merged_once(world: World, reader: CountingReader) -> None:
+def test_a_span_is_cached_if_its_skipped_blocks_have_no_newer_rows(world: World, reader: CountingReader) -> None:
     bounds = [Bounds(column_id=1, low=50)]
     world.put({b"x": 100})
-    assert [reader.read(bounds=bounds) for _ in range(3)] == [([100], False), ([100], True), ([100], True)]
+    assert [reader.read(bounds=bounds) for _ in range(3)] == [([100], False), ([100], False), ([100], True)]
     assert reader.read() == ([*[0] * 20, 100], True)
     world.put({KEYS[3]: None, KEYS[8]: 60})
     assert reader.read(bounds=bounds) == ([60, 100], False)
