@@ -5,7 +5,7 @@
     parts    co│ planning │ comp │ other nodes          ││ comm│ lock │ commit       │co
 
 The tasks of a statement only append *marks*, the times at which a purpose begins and ends.  That takes no Python call, so all statements do
-it.  The marks are summed only if a statement is slow, explained, watched or traced.
+it.  The marks are summed only if a statement is slow, explained, watched or traced.  A large query also counts its `StageProgress` there.
 
 Invariants:
 - Each moment counts for exactly one purpose, so the parts add up to the whole.  Of those that overlap, the highest `Purpose` counts.
@@ -157,6 +157,30 @@ class _Sums:
 _HIGHEST_FIRST = sorted(Purpose, reverse=True)
 
 
+class StageProgress(msgspec.Struct, array_like=True):
+    """How far the queries of a statement in DuckDB have got.  The stages and tasks are those of the last one to begin."""
+
+    stages: int = 0
+    stages_done: int = 0
+    tasks: int = 0
+    """Parts of these stages that were started on some node."""
+    tasks_done: int = 0
+    rows_read: int = 0
+    """From tables, by all queries.  The rows of another node count when its task ends."""
+
+    def begin(self, stages: int) -> None:
+        """Note that a query begins, or begins again in another way."""
+        self.stages, self.stages_done, self.tasks, self.tasks_done = stages, 0, 0, 0
+
+    def finish_stages(self, count: int = 1) -> None:
+        """Note that stages have given all their rows."""
+        self.stages_done = min(self.stages_done + count, self.stages)
+
+    def finish_task(self, rows_read: int) -> None:
+        """Note the end of a task.  rows_read: those that no scan of this node has counted."""
+        self.tasks_done, self.rows_read = min(self.tasks_done + 1, self.tasks), self.rows_read + rows_read
+
+
 class Lateness(msgspec.Struct, eq=False):
     """Tells the timelines of a node when its event loop is late."""
 
@@ -173,6 +197,8 @@ class Timeline(msgspec.Struct, eq=False):
     """Those that are not summed yet.  The session's sweep keeps them few."""
     lateness: Lateness = msgspec.field(default_factory=Lateness)
     round_trips: int = 0
+    progress: StageProgress | None = None
+    """None until a query runs in DuckDB."""
     _sums: _Sums | None = None
 
     def fold(self, until: float) -> None:
@@ -235,6 +261,15 @@ class _LockWait:
 NO_TIMELINE = Timeline(float, 0.0, NO_MARKS)
 TIMELINE: ContextVar[Timeline] = ContextVar("timeline of the statement", default=NO_TIMELINE)
 """Of the statement for which the task works."""
+
+
+def statement_progress() -> StageProgress:
+    """Return the progress of the task's statement.  A task without one gets counts that nobody reads."""
+    timeline = TIMELINE.get()
+    if timeline.marks is NO_MARKS:
+        return StageProgress()
+    timeline.progress = timeline.progress or StageProgress()
+    return timeline.progress
 
 
 @contextmanager

@@ -44,19 +44,21 @@ def status_line(terminal: IO[str]) -> Iterator[Callable[[str, int], None]]:
     """Show the steps of work that is usually short, and erase them afterwards.  Call the function with the step and its rows so far."""
     drawn_at, is_drawn = time.monotonic(), False
 
-    def draw(text: str) -> None:
-        # A line that wraps could not be erased.
-        terminal.write(f"\r{text[1 - shutil.get_terminal_size().columns :]}\x1b[K")
-        terminal.flush()
-
     def show(step: str, rows: int) -> None:
         nonlocal drawn_at, is_drawn
         if time.monotonic() - drawn_at >= REDRAW_S and terminal.isatty():
             drawn_at, is_drawn = time.monotonic(), True
-            draw(f"{step}: {rows:,} rows")
+            draw_status(terminal, f"{step}: {rows:,} rows")
 
     try:
         yield show
     finally:
         if is_drawn:
-            draw("")
+            draw_status(terminal, "")
+
+
+def draw_status(terminal: IO[str], text: str) -> None:
+    """Replace the line of the cursor."""
+    # A line that wraps could not be erased.
+    terminal.write(f"\r{text[1 - shutil.get_terminal_size().columns :]}\x1b[K")
+    terminal.flush()

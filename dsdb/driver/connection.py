@@ -233,6 +233,11 @@ class Connection(ConnectionExtensions, Notifications):
         return self._wire.welcome.node_id
 
     @property
+    def session_id(self) -> int:
+        """Number of the session at that node, as in `system.sessions`."""
+        return self._wire.welcome.session_id
+
+    @property
     def server_version(self) -> str:
         """Version of that node."""
         return self._wire.welcome.server_version

@@ -32,6 +32,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 
 with deferrable_imports():
+    from dsdb.sql.duckdb.runtime.call_counts import CallCounts
     from dsdb.sql.duckdb.runtime.column_calls import with_calls
 
 FIRST_QUERY_ROWS = 16_384
@@ -97,14 +98,13 @@ class Meter:
         self.scanner = scanner
         self.rows_given = 0
         self.engine_s = 0.0
+        self.calls = CallCounts()
         self._begun = time.perf_counter()
 
     def counts(self) -> FragmentCounts:
         """Return the counts so far."""
-        scanner = self.scanner
-        return FragmentCounts(
-            scanner.rows_read, self.rows_given, scanner.tally.read, scanner.tally.pruned, time.perf_counter() - self._begun, self.engine_s
-        )
+        rows_read, blocks, seconds = self.scanner.rows_read, self.scanner.tally, time.perf_counter() - self._begun
+        return FragmentCounts(rows_read, self.rows_given, blocks.read, blocks.pruned, seconds, self.engine_s, 0, self.calls.totals())
 
 
 class FragmentRunner:
@@ -221,7 +221,8 @@ class FragmentRunner:
         inputs = {DUCKDB_INPUT: await with_calls(input_table(batches, request.stage.scan), request.stage.calls, self._duckdb.threads)}
         inputs |= {side.name: pa.ipc.open_stream(side.data).read_all() for side in request.stage.beside}
         # The slices of a row-wise query are bounded, and so are the tables that it joins.
-        table = await self._duckdb.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)
+        with meter.calls.counting():
+            table = await self._duckdb.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)
         meter.engine_s += time.perf_counter() - begun
         return [*cut_all(table.to_batches())] or [pa.RecordBatch.from_pylist([], schema=table.schema)]
 

@@ -40,7 +40,7 @@ from dsdb.sql.ports.stages import LeafStage, StageReport, TableScan
 from dsdb.sql.ports.transactions import RangeUnavailableError, Transaction
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.timeline import Purpose, spending
+from dsdb.timeline import Purpose, spending, statement_progress
 from dsdb.txn import Overlay, StageTransaction
 
 with deferrable_imports():
@@ -150,6 +150,10 @@ class Gatherer:
         """Run a graph of stages; see `dsdb.sql.ports.transactions.StageRunner.run_graph`."""
         assert isinstance(txn, StageTransaction)
         return await self._graphs.run(graph, workers, given, txn, reports)
+
+    async def graph_placement(self, graph: StageGraph, workers: Workers) -> dict[str, list[tuple[int, int]]]:
+        """Return the nodes of each stage; see `dsdb.sql.ports.transactions.StageRunner.graph_placement`."""
+        return await self._graphs.placement(graph, workers)
 
     async def has_local_replicas(self, scans: Sequence[TableScan]) -> bool:
         """Say whether `read_local` will probably succeed."""
@@ -357,12 +361,15 @@ class _StageRun:
         rest = {number: piece.span for number, piece in enumerate(pieces)}
         held: list[pa.RecordBatch] = []  # batches of the fragment for which no resume key has come yet
         current = flushed = 0
+        progress = statement_progress()
+        progress.tasks += 1
         try:
             steps = self._gatherer.steps(node, request)
             try:
                 async for batch, number, resume, counts in steps:
                     if counts is not None:
                         self._report.add(node, counts)
+                        progress.finish_task(0 if node == self._gatherer.node_id else counts.rows_read)
                         continue
                     current = number
                     self._progress_at = self._gatherer.now()

@@ -15,7 +15,7 @@ Not here: running the query again after a graph has broken off (`dsdb.sql.execut
 
 import itertools
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing
 from functools import cached_property, partial
@@ -39,6 +39,7 @@ from dsdb.sql.ports.stages import StageReport, TableScan
 from dsdb.sql.ports.transactions import ExchangeBrokenError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import statement_progress
 from dsdb.txn import StageTransaction
 
 with deferrable_imports():
@@ -132,6 +133,21 @@ class GraphRunner:
         busy = self._busy_nodes()
         return {NodeId(node): self.speeds.weight(NodeId(node), is_busy=node in busy) for node in workers.nodes}
 
+    async def placement(self, graph: StageGraph, workers: Workers) -> dict[str, list[tuple[int, int]]]:
+        """Return the nodes of each stage; see `dsdb.sql.ports.transactions.StageRunner.graph_placement`.  Raises KvError."""
+        placement, found = _Placement(self, graph, workers), dict[str, list[tuple[int, int]]]()
+        outputs = defaultdict[str, _Output](lambda: _Output(pa.table({}), [(self.router.node_id, "")], 0, 0))
+        for stage in graph.stages:
+            try:
+                divided = (await placement.spans(stage)).values()
+            except ExchangeBrokenError:
+                break
+            nodes = placement.nodes(stage, {node for own in divided for node in own}, outputs)
+            outputs[stage.name] = _Output(pa.table({}), [(node, stage.name) for node in nodes], round(stage.rows), 0)
+            pieces = {node: [each for own in divided for each in await self.router.split_spans(own.get(node, ()))] for node in nodes}
+            found[stage.name] = [(node, len({entry.desc.range_id for entry, _ in own})) for node, own in pieces.items()]
+        return found
+
     async def run(
         self,
         graph: StageGraph,
@@ -204,6 +220,41 @@ class _Output(NamedTuple):
     samples: Sequence[bytes] = ()
 
 
+class _Placement:
+    """Chooses the nodes for the stages of one graph."""
+
+    def __init__(self, runner: GraphRunner, graph: StageGraph, workers: Workers) -> None:
+        self._runner = runner
+        self._own = runner.router.node_id
+        self._graph = graph
+        self._workers = workers
+        self.weights = runner.weights(workers)
+
+    async def spans(self, stage: Stage) -> dict[str, dict[NodeId, list[Span]]]:
+        """Return the spans of each node, for each divided scan of a stage.  Raises KvError, ExchangeBrokenError."""
+        return {scan.name: await self._divided(scan) for scan in stage.scans if scan.is_divided}
+
+    async def _divided(self, scan: ScanInput) -> dict[NodeId, list[Span]]:
+        placed = await self._runner.placed(scan.scan.spans, self._workers)
+        share = max(1 - GATEWAY_ROWS * len(self.weights) / (scan.rows + 1), GATEWAY_SHARE_MIN)
+        weights = {**self.weights, self._own: self.weights[self._own] * share}
+        return divide_spans(placed, self._graph.split_keys[scan.leaf], weights, self._tasks_for(scan.rows, SCANNED_ROWS_MIN), self._own)
+
+    def _tasks_for(self, rows: float, rows_min: int) -> int:
+        return len(self.weights) if self._graph.is_forced else max(math.floor(rows / rows_min), 1)
+
+    def nodes(self, stage: Stage, scanning: Collection[NodeId], outputs: Mapping[str, _Output]) -> list[NodeId]:
+        """Choose the nodes of a stage.  scanning: those that have spans of it; outputs: of earlier stages."""
+        divided = [(each.kind, outputs[each.source]) for each in stage.exchanges if each.kind is not ExchangeKind.ALL]
+        nodes = {*scanning, *[node for kind, output in divided if kind is ExchangeKind.LOCAL for node, _ in output.places]}
+        wanted = self._tasks_for(sum(output.rows for kind, output in divided if kind is not ExchangeKind.LOCAL), RECEIVED_ROWS_MIN)
+        if wanted > 1 and any(kind is not ExchangeKind.LOCAL for kind, _ in divided):
+            # The gateway has other work too.
+            others = sorted(self.weights.keys() - nodes, key=lambda node: (-self.weights[node], node == self._own, node))
+            nodes.update(others[: max(wanted - len(nodes), 0)])
+        return sorted(nodes) or [self._own]
+
+
 class _GraphRun:
     """One run of a graph."""
 
@@ -222,8 +273,8 @@ class _GraphRun:
         self._own = runner.router.node_id
         self._query = query
         self._graph = graph
-        self._workers = workers
-        self._weights = runner.weights(workers)
+        self._placement = _Placement(runner, graph, workers)
+        self._progress = statement_progress()
         self._ts = ts
         self._txn = txn
         self._reports = reports
@@ -282,12 +333,13 @@ class _GraphRun:
                 replies[node] = await self._runner.run_task(node, requests[node])
                 self._note(stage, node, requests[node], replies[node])
 
-            self._reports(stage.name).tasks = len(requests)
+            self._progress.tasks += len(requests)
             await _run_all([partial(run_task, node) for node in requests])
         if any(scan.is_divided for scan in stage.scans):
             self._runner.speeds.note({node: (reply.counts.rows_read, reply.counts.seconds) for node, reply in replies.items()})
         self._outputs[stage.name] = self._output(stage, {node: replies[node] for node in requests})
         self._finished[stage.name].set()
+        self._progress.finish_stages()
         for exchange in stage.exchanges:
             self._readers[exchange.source] -= 1
             if not self._readers[exchange.source]:
@@ -300,6 +352,8 @@ class _GraphRun:
             counts = msgspec.structs.replace(counts, moved_bytes=counts.moved_bytes + sent_bytes)
             self._reports(stage.name).gathered_bytes += len(reply.rows or b"")
         self._reports(stage.name).add(node, counts)
+        self._reports(stage.name).given_bytes += reply.size_bytes
+        self._progress.finish_task(0 if node == self._own else sum(scanned.rows_read for scanned in reply.scans.values()))
         for leaf, scanned in reply.scans.items():
             self._reports(leaf).add(node, scanned)
         if reply.rows is not None:
@@ -320,8 +374,8 @@ class _GraphRun:
 
     async def _requests(self, stage: Stage) -> dict[NodeId, TaskRequest]:
         """Return the task of each node, in the order of their parts."""
-        spans = {scan.name: await self._divided(scan) for scan in stage.scans if scan.is_divided}
-        nodes = self._nodes(stage, {node for own in spans.values() for node in own})
+        spans = await self._placement.spans(stage)
+        nodes = self._placement.nodes(stage, {node for own in spans.values() for node in own}, self._outputs)
         inputs = [self._inputs(exchange, nodes) for exchange in stage.exchanges]
         requests = {}
         for at, node in enumerate(nodes):
@@ -331,26 +385,6 @@ class _GraphRun:
             requests[node] = TaskRequest(self._query, own, given, overlays, self._ts, self._txn.owner, duckdb_version())
         return requests
 
-    async def _divided(self, scan: ScanInput) -> dict[NodeId, list[Span]]:
-        placed = await self._runner.placed(scan.scan.spans, self._workers)
-        share = max(1 - GATEWAY_ROWS * len(self._weights) / (scan.rows + 1), GATEWAY_SHARE_MIN)
-        weights = {**self._weights, self._own: self._weights[self._own] * share}
-        return divide_spans(placed, self._graph.split_keys[scan.leaf], weights, self._tasks_for(scan.rows, SCANNED_ROWS_MIN), self._own)
-
-    def _tasks_for(self, rows: float, rows_min: int) -> int:
-        return len(self._weights) if self._graph.is_forced else max(math.floor(rows / rows_min), 1)
-
-    def _nodes(self, stage: Stage, scanning: Collection[NodeId]) -> list[NodeId]:
-        """Choose the nodes of a stage.  scanning: those that have spans of it."""
-        divided = [(each.kind, self._outputs[each.source]) for each in stage.exchanges if each.kind is not ExchangeKind.ALL]
-        nodes = {*scanning, *[node for kind, output in divided if kind is ExchangeKind.LOCAL for node, _ in output.places]}
-        wanted = self._tasks_for(sum(output.rows for kind, output in divided if kind is not ExchangeKind.LOCAL), RECEIVED_ROWS_MIN)
-        if wanted > 1 and any(kind is not ExchangeKind.LOCAL for kind, _ in divided):
-            # The gateway has other work too.
-            others = sorted(self._weights.keys() - nodes, key=lambda node: (-self._weights[node], node == self._own, node))
-            nodes.update(others[: max(wanted - len(nodes), 0)])
-        return sorted(nodes) or [self._own]
-
     # ---- Exchanges ----
 
     def _inputs(self, exchange: Exchange, nodes: Sequence[NodeId]) -> list[TaskInput]:
@@ -358,7 +392,7 @@ class _GraphRun:
         output = self._outputs[exchange.source]
         parts: Sequence[Part] = [None] * len(nodes)
         if exchange.kind is ExchangeKind.HASH and len(nodes) > 1:
-            parts = [Buckets(exchange.bucket_sql, *own) for own in divide_buckets([self._weights[node] for node in nodes])]
+            parts = [Buckets(exchange.bucket_sql, *own) for own in divide_buckets([self._placement.weights[node] for node in nodes])]
         elif exchange.order is not None and len(nodes) > 1:
             parts = _intervals(output.samples, exchange.order, dict(exchange.columns)[exchange.order.name], len(nodes))
         inputs = [self._fetching(exchange, part, node) for part, node in zip(parts, nodes)]

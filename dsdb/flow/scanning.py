@@ -39,6 +39,7 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.shared.disk_reads import ROUNDS_MAX, DiskReads
+from dsdb.timeline import statement_progress
 from dsdb.txn import Overlay
 
 with deferrable_imports():
@@ -162,6 +163,11 @@ class Scanner:
         self.tally = ScanCounts()
         """Counts of blocks read and skipped."""
         self.rows_read = 0
+        self._progress = statement_progress()
+
+    def _count(self, rows: int) -> None:
+        self.rows_read += rows
+        self._progress.rows_read += rows
 
     async def batches(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[pa.RecordBatch, int, bytes], None]:
         """Return the rows of pieces as batches, each with the index of the piece in which it ends, and the key after its last row there.
@@ -222,7 +228,7 @@ class Scanner:
             if snapshot.has_blocks:
                 self.tally.count(is_wanted=True)
         values = _merged(self._overlay, piece.span, *found)[1]
-        self.rows_read += len(values)
+        self._count(len(values))
         await turn()
         return values
 
@@ -234,7 +240,7 @@ class Scanner:
                 try:
                     async for chunk in chunks:
                         if chunk.batch is not None:
-                            self.rows_read += selected_row_count(chunk.batch)
+                            self._count(selected_row_count(chunk.batch))
                         yield chunk
                         rest = Span(chunk.end, rest.end)
                         await turn()

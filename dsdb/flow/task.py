@@ -41,6 +41,7 @@ from dsdb.txn import Overlay
 with deferrable_imports():
     import duckdb as duckdb_package
 
+    from dsdb.sql.duckdb.runtime.call_counts import CallCounts
     from dsdb.sql.duckdb.runtime.column_calls import with_calls
     from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, filtered_rows, transfer_keys, with_key_bounds
 
@@ -173,6 +174,7 @@ class _Task:
         self._beside = {side.name: decode_rows(side.data) for side in request.stage.beside}
         self._begun = time.perf_counter()
         self._engine_s = 0.0
+        self._calls = CallCounts()
         self._moved_bytes = 0
         self._received_rows = 0
         self.scans: dict[str, FragmentCounts] = {}
@@ -180,7 +182,8 @@ class _Task:
 
     def counts(self, rows_given: int) -> FragmentCounts:
         """Return the counts of the whole task.  Its rows read are those of all inputs."""
-        own = FragmentCounts(self._received_rows, rows_given, 0, 0, time.perf_counter() - self._begun, self._engine_s, self._moved_bytes)
+        seconds = time.perf_counter() - self._begun
+        own = FragmentCounts(self._received_rows, rows_given, 0, 0, seconds, self._engine_s, self._moved_bytes, self._calls.totals())
         for scan in self.scans.values():
             own = own.plus(msgspec.structs.replace(scan, rows_given=0, seconds=0.0))
         return own
@@ -207,7 +210,10 @@ class _Task:
         if self._stage.is_scan:
             found = tables[self._stage.scans[0].table_name].select(schema.names)
         else:
-            found = await self._duckdb.run(self._stage.sql, {**tables, **self._beside}, is_bounded=True, functions=self._stage.functions)
+            with self._calls.counting():
+                found = await self._duckdb.run(
+                    self._stage.sql, {**tables, **self._beside}, is_bounded=True, functions=self._stage.functions
+                )
             self._engine_s += time.perf_counter() - begun
         for batch in joined_batches(found.to_batches(), schema):
             await result.add(batch)

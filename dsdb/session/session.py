@@ -414,6 +414,7 @@ class Session:
             encryption=self.encryption,
             sender=self.sender,
             times=self._timeline.times(now) if is_running else None,
+            progress=self._timeline.progress if is_running else None,
         )
 
     @property

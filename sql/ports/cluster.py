@@ -20,7 +20,7 @@ from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.timeline import Times
+from dsdb.timeline import StageProgress, Times
 
 
 class RefusedError(PortError):
@@ -285,6 +285,8 @@ class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     sender: SenderInfo | None = None
     times: Times | None = None
     """Of the running statement so far."""
+    progress: StageProgress | None = None
+    """Of the running statement, if DuckDB has worked for it."""
 
     @property
     def pid(self) -> int:

@@ -106,10 +106,19 @@ class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
     calls: tuple[ColumnCall, ...] = ()
 
 
+class PythonCalls(msgspec.Struct, frozen=True, array_like=True):
+    """The work of one of dsdb's Python functions that DuckDB has called.  function: its signature; seconds: of all threads."""
+
+    function: str
+    rows: int
+    seconds: float
+
+
 class FragmentCounts(msgspec.Struct, frozen=True, array_like=True):
     """Work of a node for a stage.
 
-    moved_bytes: sent to the gateway from another node; seconds: in all; engine_s: in DuckDB.
+    moved_bytes: sent to the gateway from another node, or for a task of a graph, received from other nodes.
+    seconds: in all; engine_s: in DuckDB.
     """
 
     rows_read: int = 0
@@ -119,6 +128,8 @@ class FragmentCounts(msgspec.Struct, frozen=True, array_like=True):
     seconds: float = 0.0
     engine_s: float = 0.0
     moved_bytes: int = 0
+    python_calls: tuple[PythonCalls, ...] = ()
+    """A function may occur several times."""
 
     def plus(self, more: "FragmentCounts") -> "FragmentCounts":
         """Add the counts of another fragment."""
@@ -133,8 +144,8 @@ class StageReport:
         """Counts by node id."""
         self.fragments = 0
         """Fragments that ran.  They are more than the nodes if some were repeated, or if the stage ran in two steps."""
-        self.tasks = 0
-        """Tasks that a stage of a graph has started."""
+        self.given_bytes = 0
+        """The size of the rows that a stage of a graph has given."""
         self.gathered_bytes = 0
         """Bytes of its rows that the gateway has got from other nodes."""
         self.is_late_materialised = False

@@ -448,6 +448,9 @@ class StageRunner(Protocol):
     async def workers(self, scans: Mapping[str, TableScan]) -> Workers | None:
         """Return the nodes that can work on a query with these leaves; None if the cluster cannot run graphs now.  Raises PortError."""
 
+    async def graph_placement(self, graph: StageGraph, workers: Workers) -> dict[str, list[tuple[int, int]]]:
+        """Return the nodes that would run each stage if the estimates are right, each with the ranges of which it would scan a share."""
+
     async def run_graph(
         self, graph: StageGraph, workers: Workers, given: Mapping[str, pa.Table], txn: Transaction, reports: Callable[[str], StageReport]
     ) -> dict[str, pa.Table]:

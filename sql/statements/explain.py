@@ -32,7 +32,8 @@ from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.explain.formats import Counts, Node, Summary, document_text, text_of
 from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
+from dsdb.sql.plan.explain.stage_lines import StageLines, add_counts
+from dsdb.sql.plan.explain.stages import explain_stages
 from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Operator, Replanned, Scan, Subplan
 from dsdb.sql.plan.strategy import Strategy
 from dsdb.sql.resources.worker_thread import run_in_thread

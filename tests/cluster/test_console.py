@@ -118,6 +118,14 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
     browser.run(f"({run})('SELECT ctiy FROM sales')")
     assert "SELECT ctiy FROM sales\n       ^" in browser.wait_for("42703", ".error")
     browser.run("[...document.querySelectorAll('.tools button')][1].click()")
+    browser.wait_for("42703", ".card:has(.statement)")
+    with dsdb.connect(cluster.url, autocommit=True) as connection:
+        connection.execute("ALTER DATABASE defaultdb SET distribute = always; ALTER DATABASE defaultdb SET executor = engine")
+        browser.run("document.querySelector('textarea').value = `SELECT city, max(reverse('é' || city)) FROM sales GROUP BY city`")
+        browser.run("document.querySelector('#analyze').click()")
+        shown = browser.wait_for("reverse(text)", "table.stacked")
+        assert all(each in shown for each in ("s1 stage", "a part of t1", "table sales", "2 rows, ")), shown
+        connection.execute("ALTER DATABASE defaultdb RESET ALL")
     browser.open(f"{url}#statements/slowest")
     browser.wait_for("Slowest of the last hour", "#main")
     assert browser.complaints() == []

@@ -28,7 +28,7 @@ NODES = (NodeId(1), NodeId(2), NodeId(3))
 
 
 class LocalGraphs:
-    """Implements `workers` and `run_graph` of `StageRunner`, for one query at a time.
+    """Implements the methods of `StageRunner` for graphs, for one query at a time.
 
     Each row has a range of its own, and the nodes take turns in leading them.  has_all: each node has a replica of every range.
     """
@@ -56,6 +56,9 @@ class LocalGraphs:
 
     async def workers(self, scans: Mapping[str, TableScan]) -> Workers:
         return Workers(NODES, frozenset(scans if self._has_all else ()))
+
+    async def graph_placement(self, graph: StageGraph, workers: Workers) -> dict[str, list[tuple[int, int]]]:
+        return await self._gateway.placement(graph, workers)
 
     async def run_graph(
         self, graph: StageGraph, workers: Workers, given: Mapping[str, pa.Table], txn: Any, reports: Callable[[str], StageReport]

@@ -23,7 +23,8 @@ from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
-from dsdb.sql.plan.explain.stages import explain_stages, text_lines
+from dsdb.sql.plan.explain.stage_lines import text_lines
+from dsdb.sql.plan.explain.stages import explain_stages
 from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.strategy import Distribute, Strategist
 from dsdb.sql.ports.stages import LeafStage, TableScan

@@ -17,6 +17,7 @@ import msgspec
 from dsdb.cli.password_prompt import connect
 from dsdb.cli.row_progress import status_line
 from dsdb.cli.shell.conditionals import Conditionals
+from dsdb.cli.shell.query_progress import QueryProgress
 from dsdb.cli.shell.result_formats import (
     BINARY_WRITERS,
     TEXT_WRITERS,
@@ -130,6 +131,7 @@ class Shell:
         self.err = err
         self.is_terminal = out.isatty()
         self._terminal = StoppableOutput(out)
+        self._progress = QueryProgress(err)
         self.is_timing = False
         self.is_expanded = False
         # Grows when a statement may have changed tables, so that completion asks for their names again.
@@ -161,6 +163,7 @@ class Shell:
 
     def close(self) -> None:
         """End the session."""
+        self._progress.close()
         self.connection.close()
 
     def change_database(self, name: str) -> None:
@@ -199,7 +202,7 @@ class Shell:
                     self._copy(sql, lines or iter(()))
                     self._write_notices()
                     return True
-                with self._showing_progress():
+                with self._showing_progress(), self._progress.watching(self.connection, sql):
                     answer = self.connection.run_statement(sql, ())
                 while (result := answer.next_result()) is not None:
                     self._write_notices()

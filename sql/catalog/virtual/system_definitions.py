@@ -159,7 +159,7 @@ _TEXTS = {
         survives      bool        Whether the system range and the ranges of all its tables would keep a quorum.
         ranges_lost   bigint      The number of ranges that would not.
         why_not       text        The first of these ranges, and where its replicas are.""",
-    "sessions": f"""The sessions of all nodes. The times are those of the running statement.
+    "sessions": f"""The sessions of all nodes. The times and the progress are those of the running statement.
         pid              bigint      The number for `CANCEL SESSION`, as in `pg_stat_activity`.
         node_id          bigint      The node to which the client is connected.
         session_id       bigint      The session's number at that node.
@@ -170,7 +170,12 @@ _TEXTS = {
         state            text        `active`, `idle`, `idle in transaction` or `idle in transaction (aborted)`.
         state_since      timestamptz When this state began.
         statement        text        The first 1,000 characters of its current or last statement.
-        {_TIME}""",
+        {_TIME}
+        stages           bigint      The stages of its query in DuckDB, with the gateway's. NULL if it has none, like the next columns.
+        stages_done      bigint      Those that have given all their rows.
+        tasks            bigint      The parts of these stages that nodes have started so far.
+        tasks_done       bigint      Those that have finished.
+        rows_read        bigint      Rows that its stages have read from tables. Those of another node count when its task ends.""",
     "settings": """The settings of this session, and those of the cluster.
         name          text        The setting.
         value         text        Its present value.

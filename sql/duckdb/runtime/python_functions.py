@@ -13,6 +13,7 @@ Invariants:
 import itertools
 import re
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
@@ -25,6 +26,7 @@ from duckdb.func import FunctionNullHandling, PythonUDFType
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.casts import duckdb_type
 from dsdb.sql.duckdb.jsonb import JSON_MACROS
+from dsdb.sql.duckdb.runtime.call_counts import CALL_COUNTS, CallCounts
 from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.aggregates.statistics import SPREAD_MACROS
 from dsdb.sql.functions.arrays.duckdb_calls import ARRAY_MACROS
@@ -67,6 +69,7 @@ class _Query(NamedTuple):
     number: int
     names: frozenset[str]
     account: Account
+    counts: CallCounts | None
 
 
 class DuckdbFunctions:
@@ -98,7 +101,7 @@ class DuckdbFunctions:
 
     def prepare(self, sql: str) -> int:
         """Register the Python functions that a query calls, unless they are known.  Return its number, for `end`."""
-        query = _Query(next(self._numbers), udfs_in(sql), ACCOUNT.get())
+        query = _Query(next(self._numbers), udfs_in(sql), ACCOUNT.get(), CALL_COUNTS.get())
         self._register(sorted(query.names))
         self._queries[query.number] = query
         return query.number
@@ -121,10 +124,14 @@ class DuckdbFunctions:
                 raise WorkStopped
             # The memory of one of several possible callers counts only for the node.
             token = ACCOUNT.set(callers[0].account if len(callers) == 1 else Account(callers[0].account.budget))
+            begun = time.perf_counter()
             try:
                 return work.run(partial(_on_arrays, PYTHON_UDFS[name], columns))
             finally:
                 ACCOUNT.reset(token)
+                rows, seconds = len(columns[0]) if columns else 1, time.perf_counter() - begun
+                for counts in filter(None, [caller.counts for caller in callers]):
+                    counts.add(name, rows / len(callers), seconds / len(callers))
         except WorkStopped:
             raise UdfError("[57014] the query was cancelled") from None
         finally:

@@ -22,6 +22,7 @@ from dsdb.sql.plan.strategy import GatherLeaves
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
+from dsdb.timeline import statement_progress
 
 
 class Gathering(msgspec.Struct, eq=False):
@@ -42,6 +43,7 @@ class Gathering(msgspec.Struct, eq=False):
 
         Raises OutOfMemoryError beyond what the spool takes, SqlErrors, PortError.
         """
+        statement_progress().begin(len(self.strategy.plan.leaves) + 1)
         async with trio.open_nursery() as nursery:
             for leaf in self.strategy.plan.leaves:
                 nursery.start_soon(self._gather_caught, leaf, nursery.cancel_scope)
@@ -57,6 +59,7 @@ class Gathering(msgspec.Struct, eq=False):
             scope.cancel()
             return
         self._done[leaf.input_name].set()
+        statement_progress().finish_stages()
 
     async def _gather(self, leaf: LeafPlan) -> None:
         name, schema = leaf.input_name, leaf_schema(leaf)

@@ -28,6 +28,7 @@ from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.columnar.scans.duckdb_scan import SELECTED
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
+from dsdb.timeline import statement_progress
 
 LARGE_ROWS_MIN = 1_000_000
 """DuckDB joins fewer rows in about the time that it takes to find the keys."""
@@ -46,11 +47,14 @@ async def read_scans(
     """Return the scans, by `scan_name`, without most rows that join with nothing; None if they are too large, or not all here any more."""
     plan, bytes_left = strategy.plan, duckdb.exchange_bytes_max
     scans = {leaf.input_name: scan for leaf, scan in zip(plan.leaves, strategy.scans, strict=True)}
+    progress = statement_progress()
+    progress.begin(len(scans) + 1)
 
     async def read(wanted: dict[str, TableScan]) -> list[pa.Table] | None:
         nonlocal bytes_left
         tables = await runner.read_local([*wanted.values()], txn, bytes_max=bytes_left, reports=[*map(report.stage, wanted)])
         bytes_left -= sum([table.get_total_buffer_size() for table in tables or ()]) if large else 0
+        progress.finish_stages(len(tables or ()))
         return tables
 
     async def read_large(name: str, filters: Sequence[Filter]) -> pa.Table | None:

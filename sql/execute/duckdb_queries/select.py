@@ -28,6 +28,7 @@ import trio
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.duckdb.large_values import large_values_as_tables
+from dsdb.sql.duckdb.runtime.call_counts import CallCounts
 from dsdb.sql.duckdb.runtime.column_calls import with_calls
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner, mean_lengths
 from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError, SqlError
@@ -56,7 +57,7 @@ from dsdb.storage.batch_sizes import cut_all
 from dsdb.storage.columnar.scans.duckdb_scan import SELECTED
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import point_span
-from dsdb.timeline import Purpose, spending
+from dsdb.timeline import Purpose, spending, statement_progress
 
 with deferrable_imports():
     from dsdb.sql.execute.duckdb_queries.numbered_values import NumberedValues
@@ -118,6 +119,7 @@ class QueryRun(msgspec.Struct, eq=False):
         plan, stage, limit, offset = strategy.plan, strategy.stage, strategy.limit, strategy.offset or 0
         leaf, schema, given = plan.leaves[0], arrow_schema(plan.columns), 0
         told = self.report.stage(leaf.input_name)
+        statement_progress().begin(1)
         try:
             if limit != 0 and stage.scan.spans and strategy.keys_first is not None:
                 stage = await self._of_found_keys(stage, strategy.keys_first, told)
@@ -138,6 +140,7 @@ class QueryRun(msgspec.Struct, eq=False):
                     if given == limit:
                         return
         finally:
+            statement_progress().finish_stages()
             # A fragment that is stopped early reports nothing.
             self.count(leaf, max(told.rows_read, given))
 
@@ -182,13 +185,8 @@ class QueryRun(msgspec.Struct, eq=False):
             self.report.bytes_in_files = spool.file_bytes
         for leaf in strategy.plan.leaves:
             self.count(leaf, self.report.stage(leaf.input_name).rows_read)
-        begun = time.perf_counter()
-        table, numbered = await self._run_query(strategy, inputs, encoded)
-        if self.is_explained:
-            self.report.strategy = strategy
-            self.report.engine_s = time.perf_counter() - begun
-            self.report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
-            self.report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
+        table, numbered = await (self._run_measured if self.is_explained else self._run_query)(strategy, inputs, encoded)
+        statement_progress().finish_stages()
         if not plan.columns:
             return batches_of(table.select([])), table.num_rows
         schema = arrow_schema(plan.columns)
@@ -196,6 +194,18 @@ class QueryRun(msgspec.Struct, eq=False):
         if numbered and numbered.places:
             return numbered.batches(tied(pa.table(arrays, schema.names), table), schema), table.num_rows
         return batches_of(tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)), table.num_rows
+
+    async def _run_measured(
+        self, strategy: _Computed, inputs: Mapping[str, pa.Table], encoded: EncodedScans
+    ) -> "tuple[pa.Table, NumberedValues | None]":
+        """Run the gateway's query, and fill its part of the report."""
+        report, calls, begun = self.report, CallCounts(), time.perf_counter()
+        with calls.counting():
+            found = await self._run_query(strategy, inputs, encoded)
+        report.strategy, report.engine_s, report.python_calls = strategy, time.perf_counter() - begun, calls.totals()
+        report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
+        report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
+        return found
 
     async def _run_query(
         self, strategy: _Computed, inputs: Mapping[str, pa.Table], encoded: EncodedScans
@@ -231,6 +241,7 @@ class QueryRun(msgspec.Struct, eq=False):
         graph: RunGraph | None = strategy
         is_narrow, tries = True, 0
         while graph is not None:
+            statement_progress().begin(len(graph.graph.stages) + 1)
             try:
                 return graph, await self.runner.run_graph(graph.graph, graph.workers, given, self.txn, self.report.stage)
             except ExchangeBrokenError as error:

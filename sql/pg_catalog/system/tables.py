@@ -37,7 +37,7 @@ from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import to_milliseconds
-from dsdb.timeline import Times
+from dsdb.timeline import StageProgress, Times
 
 T = TypeVar("T")
 PAUSE_ROWS = 200
@@ -267,9 +267,16 @@ async def _sessions(execution: Execution) -> list[Row]:
             info.since_us,
             info.statement if viewer.may_watch(info.user) else HIDDEN,
             *_time_values(info.times, info.user, viewer),
+            *_progress_values(info.progress if viewer.may_watch(info.user) else None),
         )
         for info in found
     ]
+
+
+def _progress_values(progress: StageProgress | None) -> Row:
+    if progress is None or not progress.stages:
+        return (None,) * 5
+    return progress.stages, progress.stages_done, progress.tasks, progress.tasks_done, progress.rows_read
 
 
 async def _slow_statements(execution: Execution) -> list[Row]:

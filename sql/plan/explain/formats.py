@@ -7,6 +7,7 @@ JSON is a list of stages, the gateway first.  The gateway also has the text as `
 XML and YAML have the same content.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -14,8 +15,10 @@ import msgspec
 
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.plan.explain.markup import xml_text, yaml_text
-from dsdb.sql.plan.explain.stages import StageLines, stage_document, text_lines
+from dsdb.sql.plan.explain.stage_lines import StageLines, spelled_calls, stage_document, summed_calls, text_lines
 from dsdb.sql.plan.operators import Estimate
+from dsdb.sql.ports.stages import PythonCalls
+from dsdb.sql.text.plurals import counted
 from dsdb.timeline import Blocker, Times
 
 _LOCKS = {"tuple": "a row lock", "transactionid": "the writes", "relation": "a table lock", "advisory": "an advisory lock"}
@@ -68,7 +71,7 @@ def text_of(root: Node, options: ExplainOptions, summary: Summary | None) -> lis
     details = dict(root.details)
     ending = [f"Executor: {details.pop('Executor')}"] if "Executor" in details else []
     if summary is not None:
-        ending = [*_time_lines(summary.times), *ending, f"Execution Time: {summary.run_s * 1e3:.3f} ms"]
+        ending = [*_time_lines(summary.times), *_python_lines(_python_work(root)), *ending, f"Execution Time: {summary.run_s * 1e3:.3f} ms"]
     return [*_lines(msgspec.structs.replace(root, details=details), options), *ending]
 
 
@@ -77,10 +80,51 @@ def document_text(root: Node, stages: Sequence[StageLines], options: ExplainOpti
     gateway, *others = list(map(stage_document, stages)) or [{"stage": "gateway"}]
     gateway |= {"lines": text_of(root, options, summary), "Plan": _document(root, options)}
     gateway |= {} if summary is None else _time_document(summary.times) | {"Execution Time": round(summary.run_s * 1e3, 3)}
+    gateway |= {} if summary is None else {"Python": _python_document(_python_work(root))}
     encoded = msgspec.json.encode([gateway, *others])
     if options.format == "JSON":
         return msgspec.json.format(encoded, indent=2).decode()
     return (xml_text if options.format == "XML" else yaml_text)(msgspec.json.decode(encoded))
+
+
+class _PythonWork(NamedTuple):
+    """What a statement has run in Python.  operators: the rows of the row executor, by the type of node; routines: of plpyarrow."""
+
+    operators: dict[str, int]
+    calls: list[PythonCalls]
+    routines: list[str]
+
+
+def _all_nodes(node: Node) -> Iterator[Node]:
+    yield node
+    for child in node.children:
+        yield from _all_nodes(child)
+
+
+def _python_work(root: Node) -> _PythonWork:
+    operators, stages = Counter[str](), list[StageLines]()
+    for node in _all_nodes(root):
+        stages += node.stages
+        if node.counts is not None and "Custom Plan Provider" not in node.facts:
+            operators[node.facts.get("Node Type", node.title)] += max(node.counts.rows, node.counts.rows_read)
+    routines = sorted({name for stage in stages for name in stage.routines})
+    return _PythonWork(dict((+operators).most_common()), summed_calls(call for stage in stages for call in stage.python_calls), routines)
+
+
+def _python_lines(work: _PythonWork) -> Iterator[str]:
+    if work.operators:
+        shown = ", ".join([f"{name} {rows}" for name, rows in work.operators.items()])
+        yield f"Python: the row executor for {counted(sum(work.operators.values()), 'row')} ({shown})"
+    yield from [f"Python: {spelled_calls(calls)}" for calls in work.calls]
+    yield from [f"Python: {name}, in workers" for name in work.routines]
+
+
+def _python_document(work: _PythonWork) -> dict[str, Any]:
+    functions = [{"Function": each.function, "Rows": each.rows, "Time": round(each.seconds * 1e3, 3)} for each in work.calls]
+    return {
+        "Operators": [{"Node Type": name, "Rows": rows} for name, rows in work.operators.items()],
+        "Functions": [*functions, *[{"Function": name} for name in work.routines]],
+    }
 
 
 def _time_lines(times: Times) -> Iterator[str]:

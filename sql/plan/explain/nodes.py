@@ -25,7 +25,8 @@ from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.formats import Counts, Node
 from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_and
-from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
+from dsdb.sql.plan.explain.stage_lines import StageLines
+from dsdb.sql.plan.explain.stages import unusable_indexes
 from dsdb.sql.ports.stages import FragmentCounts
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.table.table_rows import rows_of

@@ -1,7 +1,7 @@
 """Counts from the run of a query, for EXPLAIN ANALYZE."""
 
 from dsdb.sql.plan.strategy import Strategy
-from dsdb.sql.ports.stages import StageReport
+from dsdb.sql.ports.stages import PythonCalls, StageReport
 
 
 class QueryReport:
@@ -17,6 +17,7 @@ class QueryReport:
         self.gathered_bytes = 0
         self.bytes_in_files = 0
         self.engine_s = 0.0
+        self.python_calls: tuple[PythonCalls, ...] = ()
 
     def stage(self, name: str) -> StageReport:
         """Return the report of a stage, for it to fill."""

@@ -1,22 +1,11 @@
 """Describes a query in DuckDB: the strategy that the planner chose, stage by stage, with the SQL, the nodes and the keys of each.
 
-gateway
-  SELECT c2 AS c5, CAST(coalesce(sum(p1), 0) AS BIGINT) AS c6 FROM t1 GROUP BY c2
-  actual: 12 rows in 3.1 ms, 2.0 ms of them in DuckDB; 24 rows, 384 bytes gathered
-t1: leaf over users on node 1 (2 ranges), node 3 (1 range)
-  keys: id from 5
-  SELECT c2, count(*) AS p1 FROM (SELECT * FROM input WHERE (c3 > 7)) AS t1 GROUP BY c2
-  estimated: 9000 rows read, 12 given
-  node 1: read 9000 rows, gave 12, in 1.5 ms, 1.0 ms of them in DuckDB; blocks: 1 read, 3 pruned; moved 0 bytes
-
-Only EXPLAIN ANALYZE has the lines with counts of what happened.
+Not here: the counts of a run, and the formats (`stage_lines`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, assert_never
-
-import msgspec
+from typing import assert_never
 
 from dsdb.sql.bind.queries.change_functions import with_change
 from dsdb.sql.bind.stored.printer import expression_text
@@ -31,58 +20,22 @@ from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.access.index_paths import IndexPath
-from dsdb.sql.plan.duckdb_plans.partition_groups import PartitionGroup
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import estimate_leaf, nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
-from dsdb.sql.plan.explain.report import QueryReport
+from dsdb.sql.plan.explain.spans import spelled_partitions, spelled_spans
+from dsdb.sql.plan.explain.stage_lines import StageLines
 from dsdb.sql.plan.runs.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.strategy import GatherLeaves, RunGraph, RunLocally, Strategy, StreamLeaf
 from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind
-from dsdb.sql.ports.stages import ColumnCall, FragmentCounts, LeafStage, StageReport
+from dsdb.sql.ports.stages import ColumnCall, LeafStage
 from dsdb.sql.ports.transactions import StageRunner
-from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.text.plurals import counted
-from dsdb.sql.types.key_forms import key_text
+from dsdb.sql.python.vector_functions import functions_in
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.key_codec import key_codec
-from dsdb.storage.errors import KeyFormatError
 from dsdb.storage.keys import Span
 
-SPANS_SHOWN = 3
-
-
-class StageLines(msgspec.Struct, kw_only=True):
-    """A stage, for both formats.  nodes: id and number of ranges of each node that runs it; columns: DuckDB name → column of the table."""
-
-    name: str
-    kind: str
-    table: str | None = None
-    nodes: list[tuple[int, int]] | None = None
-    keys: str | None = None
-    sql: str | None = None
-    cut: str = ""
-    """The effect of LIMIT and OFFSET, in words."""
-    columns: dict[str, str] | None = None
-    estimated_read: int | None = None
-    """Expected rows read; None if the table is unknown."""
-    estimated_given: int | None = None
-    """Expected rows given; for the gateway, rows gathered."""
-    waits: list[str] = []
-    """Join keys by which other stages may restrict what it reads."""
-    inputs: tuple[str, ...] = ()
-    """Of a stage of a graph and of its gateway: the exchanges and scans that it reads, in words."""
-    calls: tuple[str, ...] = ()
-    """The calls that are computed on whole columns of its scan."""
-    index: str | None = None
-    """The index that it reads."""
-    unused: tuple[tuple[str, str], ...] = ()
-    """Other indexes that fit the conditions, each with the reason why it is not used."""
-    is_filtered_later: bool = False
-    """Whether the gateway's query applies its conditions, so that it gives more rows than estimated."""
-    actual: list[str] = []
-    counts: dict[int, FragmentCounts] = {}
-    """What each node did, by its id."""
+_QUERYING = ("query", "stage", "leaf")
+"""The kinds of stages that run their SQL themselves.  That of a scan or a table stands within another one's."""
 
 
 def unusable_indexes(
@@ -125,7 +78,7 @@ async def explain_stages(
     if isinstance(strategy, StreamLeaf):
         found = [StageLines(name="gateway", kind="stream", cut=_spelled_cut(strategy))]
     elif isinstance(strategy, RunGraph):
-        found = _graph_stages(strategy, parameters)
+        found = _graph_stages(strategy, parameters, await runner.graph_placement(strategy.graph, strategy.workers))
     else:
         found = [StageLines(name="gateway", kind="query", sql=_printed(partial(gateway_sql, plan, parameters)))]
     for place, leaf in enumerate(plan.leaves):
@@ -136,7 +89,7 @@ async def explain_stages(
             kind="leaf",
             table=leaf.table_name,
             nodes=placement,
-            keys=_spelled_spans(leaf, spans) if leaf.group is None else _spelled_partitions(leaf, leaf.group, parameters),
+            keys=spelled_spans(leaf, spans) if leaf.group is None else spelled_partitions(leaf, leaf.group, parameters),
             columns={name: leaf.table.columns[position].name for name, position in leaf.columns},
             index=None if leaf.index is None else leaf.index.index.name,
             unused=() if leaf.group else unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions),
@@ -156,7 +109,9 @@ async def explain_stages(
                 stage.nodes = [(runner.node_id, sum(ranges for _, ranges in placement))]
                 rows_given, stage.is_filtered_later = estimate.rows_given, bool(leaf.filters)
             case RunGraph():
-                stage.kind, rows_given = "table", estimate.rows_given
+                stage.kind, stage.sql, rows_given = "table", _printed(partial(view_sql, leaf, parameters)), estimate.rows_given
+                calls = [scan.calls for each in strategy.graph.stages for scan in each.scans if scan.leaf == leaf.input_name]
+                stage.calls = _spelled_calls(calls[0] if calls else ())
             case GatherLeaves():
                 _add_query(stage, leaf, strategy.stages[leaf.input_name])
                 _add_inputs(stage, leaf, strategy)
@@ -167,6 +122,8 @@ async def explain_stages(
         found.append(stage)
     if isinstance(strategy, RunLocally | GatherLeaves) and plan.leaves and all(stage.estimated_given is not None for stage in found[1:]):
         found[0].estimated_given = sum(stage.estimated_given or 0 for stage in found[1:])
+    for stage in found:
+        stage.routines = [function.source.name for function in functions_in(stage.sql if stage.kind in _QUERYING else None)]
     return found + _other_inputs(plan)
 
 
@@ -225,17 +182,16 @@ def _add_inputs(stage: StageLines, leaf: LeafPlan, strategy: GatherLeaves) -> No
         stage.waits = [f"{edge.target_column} in {edge.source}.{edge.source_column}" for edge in edges]
 
 
-def _graph_stages(strategy: RunGraph, parameters: Sequence[Datum]) -> list[StageLines]:
-    """Return the gateway's query and the stages of a graph, each before those that it reads."""
+def _graph_stages(strategy: RunGraph, parameters: Sequence[Datum], nodes: Mapping[str, list[tuple[int, int]]]) -> list[StageLines]:
+    """Return the gateway's query and the stages of a graph, each before those that it reads.  nodes: by stage."""
     sql = _printed(partial(gateway_sql, strategy.printed, parameters))
     found = [StageLines(name="gateway", kind="query", sql=sql, inputs=tuple(map(_spelled_exchange, strategy.graph.results)))]
     for stage in reversed(strategy.graph.stages):
         scans = [f"{scan.name}: {'a part' if scan.is_divided else 'all'} of {scan.leaf}" for scan in stage.scans]
         inputs = (*scans, *map(_spelled_exchange, stage.exchanges))
         waits = [f"{edge.target}.{edge.target_column} in {edge.source}.{edge.source_column}" for edge in stage.edges]
-        found.append(
-            StageLines(name=stage.name, kind="stage", sql=stage.sql, inputs=inputs, waits=waits, estimated_given=round(stage.rows))
-        )
+        found.append(StageLines(name=stage.name, kind="stage", nodes=nodes.get(stage.name, []), sql=stage.sql, inputs=inputs, waits=waits))
+        found[-1].estimated_given = round(stage.rows)
     return found
 
 
@@ -249,151 +205,3 @@ def _spelled_exchange(exchange: Exchange) -> str:
             return f"{exchange.name}: {exchange.source}, repartitioned by the hash of {exchange.keys}"
         case ExchangeKind.ORDER:
             return f"{exchange.name}: {exchange.source}, repartitioned in the order of {exchange.order and exchange.order.name}"
-
-
-def add_counts(stages: Sequence[StageLines], rows: int, seconds: float, report: QueryReport) -> None:
-    """Add what a run did, which gave some rows."""
-    for stage in stages:
-        if stage.name in report.stages:
-            _stage_counts(stage, report.stages[stage.name])
-    _gateway_counts(stages[0], rows, seconds, report)
-
-
-def _stage_counts(stage: StageLines, report: StageReport) -> None:
-    """Add what the fragments of a stage did."""
-    stage.counts = dict(sorted(report.nodes.items()))
-    for node_id, counts in stage.counts.items():
-        duckdb = f", {_milliseconds(counts.engine_s)} of them in the engine" if counts.engine_s else ""
-        blocks = f"; blocks: {counts.blocks_read} read, {counts.blocks_pruned} pruned" if counts.blocks_read or counts.blocks_pruned else ""
-        done = f"read {counted(counts.rows_read, 'row')}, gave {counts.rows_given}, in {_milliseconds(counts.seconds)}{duckdb}"
-        stage.actual.append(f"node {node_id}: {done}{blocks}; moved {counted(counts.moved_bytes, 'byte')}")
-    if stage.is_filtered_later:
-        stage.actual.append("the rows given were counted before the conditions, and estimated after them")
-    if report.is_late_materialised:
-        stage.actual.append("the keys of its rows were looked for first, by the columns of the conditions")
-    elif report.fragments > len(report.nodes):
-        stage.actual.append(f"{report.fragments} fragments, as some broke off and were run again elsewhere")
-
-
-def _gateway_counts(stage: StageLines, rows: int, seconds: float, report: QueryReport) -> None:
-    """Add what the gateway did."""
-    duckdb = f", {_milliseconds(report.engine_s)} of them in the engine" if report.engine_s else ""
-    gathered = f"; {counted(sum(report.gathered_rows.values()), 'row')}, {counted(report.gathered_bytes, 'byte')} gathered"
-    in_files = f", {report.bytes_in_files} of them in files as they did not fit into memory" if report.bytes_in_files else ""
-    done = f"{counted(rows, 'row')} in {_milliseconds(seconds)}{duckdb}"
-    stage.actual += [f"it ran again, as its stages broke off: {reason}" for reason in report.broken]
-    stage.actual.append(f"actual: {done}{gathered if stage.kind == 'query' else ''}{in_files}")
-
-
-def text_lines(stages: Sequence[StageLines]) -> list[str]:
-    """Return the lines below DuckDB's node."""
-    lines: list[str] = []
-    for stage in stages:
-        match stage.kind:
-            case "stream":
-                lines.append(f"gateway: rows as they come{stage.cut}")
-            case "query":
-                lines += ["gateway", f"  {stage.sql}", *[f"  reads {each}" for each in stage.inputs]]
-            case "stage":
-                lines += [f"{stage.name}: stage", f"  {stage.sql}", *[f"  reads {each}" for each in stage.inputs]]
-                lines += [f"  perhaps only: {', '.join(stage.waits)}"] if stage.waits else []
-            case "table":
-                lines += [f"{stage.name}: table {stage.table}", f"  keys: {stage.keys}"]
-            case "leaf":
-                places = ", ".join(f"node {node_id} ({counted(ranges, 'range')})" for node_id, ranges in stage.nodes or ())
-                lines.append(f"{stage.name}: leaf over {stage.table} on {places or 'no node: no key can match'}")
-                lines += [f"  keys: {stage.keys}", f"  {stage.sql}{stage.cut}"]
-                lines += [f"  perhaps only: {', '.join(stage.waits)}"] if stage.waits else []
-            case "scan":
-                places = ", ".join(f"node {node_id} ({counted(ranges, 'range')})" for node_id, ranges in stage.nodes or () if ranges)
-                lines.append(f"{stage.name}: scan of {stage.table} here, {places or 'of nothing: no key can match'}")
-                lines += [f"  keys: {stage.keys}", f"  {stage.sql}"]
-            case "virtual":
-                lines.append(f"{stage.name}: Virtual table {stage.table}")
-            case "changes":
-                lines.append(f"{stage.name}: changes of {stage.table}")
-            case _:
-                lines.append(f"{stage.name}: rows given with the statement as {stage.table}")
-        if stage.kind == "given":
-            lines.append(f"  columns: {', '.join(stage.columns or ())}")
-        elif stage.columns is not None:
-            lines.append(f"  columns: {', '.join(f'{name} = {column}' for name, column in stage.columns.items())}")
-        lines += [f"  on whole columns: {call}" for call in stage.calls]
-        if stage.index is not None:
-            lines.append(f"  by index: {stage.index}")
-        lines += [f"  not by index {name}: {reason}" for name, reason in stage.unused]
-        if stage.estimated_read is not None:
-            lines.append(f"  estimated: {counted(stage.estimated_read, 'row')} read, {stage.estimated_given} given")
-        elif stage.estimated_given is not None and stage.kind == "stage":
-            lines.append(f"  estimated: {counted(stage.estimated_given, 'row')} given")
-        elif stage.estimated_given is not None:
-            lines.append(f"  estimated: at most {counted(stage.estimated_given, 'row')} gathered")
-        lines += [f"  {line}" for line in stage.actual]
-    return lines
-
-
-def stage_document(stage: StageLines) -> dict[str, Any]:
-    """Return a stage for FORMAT JSON."""
-    document = {
-        "stage": stage.name,
-        "kind": stage.kind,
-        "table": stage.table,
-        "keys": stage.keys,
-        "sql": stage.sql,
-        "nodes": None if stage.nodes is None else [{"node": node_id, "ranges": ranges} for node_id, ranges in stage.nodes],
-        "columns": stage.columns,
-        "estimated_rows_read": stage.estimated_read,
-        "estimated_rows_given": stage.estimated_given,
-        "index": stage.index,
-        "unused_indexes": dict(stage.unused) or None,
-        "reads": list(stage.inputs) or None,
-        "perhaps_only": stage.waits or None,
-        "actual": [{"node": node_id} | _fields(counts) for node_id, counts in stage.counts.items()] or stage.actual or None,
-    }
-    return {key: value for key, value in document.items() if value is not None}
-
-
-def _fields(counts: FragmentCounts) -> dict[str, int | float]:
-    return {name: getattr(counts, name) for name in counts.__struct_fields__}
-
-
-def _milliseconds(seconds: float) -> str:
-    return f"{seconds * 1e3:.1f} ms"
-
-
-def _spelled_partitions(leaf: LeafPlan, group: PartitionGroup, parameters: Sequence[Datum]) -> str:
-    names = [each.name for each in group.leaves(parameters)]
-    more = f" and {len(names) - SPANS_SHOWN} more" if len(names) > SPANS_SHOWN else ""
-    return f"{_spelled_spans(leaf, leaf.access.spans(parameters))} in {', '.join(names[:SPANS_SHOWN])}{more}" if names else "none"
-
-
-def _spelled_spans(leaf: LeafPlan, spans: Sequence[Span]) -> str:
-    if not spans:
-        return "none"
-    if spans == (rows_of(leaf.table).span,):
-        return "all"
-    shown = "; ".join(_spelled_span(leaf, span) for span in spans[:SPANS_SHOWN])
-    more = len(spans) - SPANS_SHOWN
-    return shown if more <= 0 else f"{shown}; and {counted(more, 'span')} more"
-
-
-def _spelled_span(leaf: LeafPlan, span: Span) -> str:
-    start, end = _spelled_key(leaf, span.start), _spelled_key(leaf, span.end)
-    if span.end == span.start + b"\x00":
-        return f"({start})"
-    return f"({start}) to ({end})"
-
-
-def _spelled_key(leaf: LeafPlan, key: bytes) -> str:
-    """Spell the columns of a key, or of the longest readable prefix of a boundary."""
-    rows = rows_of(leaf.table)
-    columns = rows.key_columns()
-    for count in range(len(columns), 0, -1):
-        codec = key_codec(rows.key_codec.columns[:count])
-        try:
-            values, _ = codec.decode_from(key, rows.columns_offset)
-        except (KeyFormatError, IndexError, ValueError):
-            continue
-        spelled = ("NULL" if value is None else key_text(value, column.type) for value, column in zip(values, columns))
-        return ", ".join(spelled)
-    return "" if key.startswith(rows.prefix) else "end"

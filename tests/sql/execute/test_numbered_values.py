@@ -67,6 +67,7 @@ def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.Monke
     expected, numbered, with_numbers = connection.execute(query).fetchall(), [], numbered_values.with_numbers
     monkeypatch.setattr(LocalReader, "has", has)
     monkeypatch.setattr(query_runner, "LONG_PART", 1 << 30)
+    monkeypatch.setattr(numbered_values, "WIDE_BYTES", 1)
     monkeypatch.setattr(batch_sizes, "BATCH_BYTES", 10_000)
     monkeypatch.setattr(numbered_values, "with_numbers", lambda *given: numbered.append(given) or with_numbers(*given))
     assert connection.execute(query).fetchall() == expected

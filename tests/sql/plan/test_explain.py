@@ -145,6 +145,32 @@ def test_a_broadcast_join_runs_where_most_rows_are(connection: Connection, monke
     assert [int(total) for _, total, _ in found] == [sum(range(digit, ROWS, 10)) for digit in range(10)]
 
 
+@pytest.mark.parametrize("way", ["local", "stream", "gather", "graph"])
+def test_explain_analyze_counts_the_python_functions_that_duckdb_calls(
+    connection: Connection, monkeypatch: pytest.MonkeyPatch, way: str
+) -> None:
+    if way == "gather":
+        monkeypatch.setattr(LocalReader, "has", _has_no_room)
+    connection.execute(f"SET distribute = {'always' if way == 'graph' else 'never'}")
+    called = "reverse('é' || v::text)"
+    query = f"SELECT {called if way == 'stream' else f'max({called})'} FROM t WHERE id < 3000"
+    stages = json.loads(text(connection, f"EXPLAIN (ANALYZE, FORMAT JSON) {query}"))
+    [(kind, [calls])] = [(stage["kind"], stage["python"]) for stage in stages if "python" in stage]
+    assert (kind, calls["function"], calls["rows"]) == ({"local": "query", "graph": "stage"}.get(way, "leaf"), "reverse(text)", 3000)
+    assert [(each["Function"], each["Rows"]) for each in stages[0]["Python"]["Functions"]] == [("reverse(text)", 3000)]
+    assert stages[0]["Python"]["Operators"] == []
+    told = text(connection, f"EXPLAIN ANALYZE {query}")
+    assert "  in Python: reverse(text) for 3000 rows, in " in told, told
+    assert "\nPython: reverse(text) for 3000 rows, in " in told, told
+    assert "Python" not in text(connection, "EXPLAIN ANALYZE SELECT max(upper(name)) FROM t")
+
+
+def test_explain_analyze_counts_the_rows_of_the_row_executor(connection: Connection) -> None:
+    connection.execute("SET executor = rows")
+    told = text(connection, "EXPLAIN ANALYZE SELECT kind, count(*) FROM s WHERE k % 2 = 0 GROUP BY kind")
+    assert "\nPython: the row executor for 105 rows (Seq Scan 100, Aggregate 5)\n" in told, told
+
+
 @pytest.mark.parametrize("executor", ["engine", "auto"])
 def test_xml_and_yaml_have_the_content_of_json(connection: Connection, executor: str) -> None:
     connection.execute(f"SET executor = {executor}")

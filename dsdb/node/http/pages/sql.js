@@ -78,6 +78,7 @@ export function sqlPage(place) {
     }
   }
 
+  const explain = (isAnalyzed) => showPlan(plan, text.value.trim().replace(/;$/, ""), {}, isAnalyzed);
   const button = h("button", { class: "main", id: "run", onclick: start }, "Run");
   text.addEventListener("keydown", (event) => {
     if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) {
@@ -87,7 +88,8 @@ export function sqlPage(place) {
   });
   place.append(h("h1", {}, "SQL"),
     h("section", { class: "card" }, text, h("div", { class: "tools" }, button,
-      h("button", { onclick: () => showPlan(plan, text.value.trim().replace(/;$/, "")) }, "Plan"), choice, note)),
+      h("button", { onclick: () => explain(false) }, "Plan"),
+      h("button", { id: "analyze", title: "Run the query, and show what each stage did", onclick: () => explain(true) }, "Analyze"), choice, note)),
     plan, results);
   fill(choice, () => databaseChoice(() => {})).catch(() => {});
   return null;

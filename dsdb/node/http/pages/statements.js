@@ -30,6 +30,12 @@ function division(row) {
     row.blocker_statement != null && h("div", { class: "statement soft", title: row.blocker_statement }, row.blocker_statement)];
 }
 
+/** How far a query in DuckDB has got. */
+const progress = (row) => row.stages != null && [
+  h("div", { class: "line" }, `${row.stages_done} of ${many(row.stages, "stage")}`, bar(row.stages_done / row.stages)),
+  row.tasks > 0 && h("div", { class: "soft line" }, `${row.tasks_done} of ${many(row.tasks, "task")}`),
+  h("div", { class: "soft line" }, `${many(row.rows_read, "row")} read`)];
+
 const since = (time) => time == null ? "–" : milliseconds(Math.max(0, Date.now() - parsedTime(time)));
 const text = (row) => h("div", { class: "statement", title: row.statement }, row.statement);
 const session = (row) => [`${row.user_name}, ${row.database_name}`,
@@ -75,7 +81,7 @@ function running(found, act, plan) {
     ["For", (row) => since(row.state_since), true],
     ["Statement", text],
     ["Time", division],
-    ["State", (row) => pill(row.state, row.state === "active" ? "good" : "warn")],
+    ["State", (row) => [pill(row.state, row.state === "active" ? "good" : "warn"), progress(row)]],
     ["Session", session],
     ["", (row) => row.state === "active" && row.statement !== HIDDEN && [planButton(row, plan), " ", action("Cancel", `CANCEL STATEMENT ${row.pid}`, act)]],
   ], { empty: "No statement runs now." })];
