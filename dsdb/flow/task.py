@@ -14,11 +14,12 @@ import time
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import ExitStack, aclosing
 from functools import partial
+from itertools import pairwise
 
 import msgspec
 import pyarrow as pa
 
-from dsdb.flow.exchange import FetchRequest, KeptRows, QueryId, decode_rows, encode_rows, joined_batches
+from dsdb.flow.exchange import Buckets, FetchRequest, KeptRows, QueryId, decode_rows, encode_rows, joined_batches
 from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.flow.local_scan import LocalReader
 from dsdb.flow.scanning import input_table
@@ -29,8 +30,8 @@ from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.duckdb.runtime.spool import Spool, SpoolPart
-from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.stage_graph import ExchangeKind, ScanInput, Stage
+from dsdb.sql.errors import OutOfMemoryError, SqlError
+from dsdb.sql.ports.stage_graph import BUCKETS, ExchangeKind, ScanInput, Stage
 from dsdb.sql.ports.stages import FragmentCounts, TableScan
 from dsdb.sql.resources.memory_budget import BufferSize, tied
 from dsdb.storage.columnar.scans.duckdb_scan import SELECTED
@@ -47,6 +48,8 @@ with deferrable_imports():
 
 MEMORY_PART = 4
 """A slice of the divided scans, all other inputs, and the result may each take this part of the memory for queries."""
+SMALLER_PARTS = 8
+"""Parts into which a task divides its rows if DuckDB lacks memory for all of them."""
 FILTERED_BYTES = 32 << 20
 """Scanned rows that are filtered by keys together."""
 LARGE_ROWS_MIN = 100_000
@@ -200,24 +203,60 @@ class _Task:
             async with aclosing(self._slices(divided, inputs, may_slice=may_slice)) as slices:
                 async for scanned in slices:
                     tables |= {scan.table_name: await self._with_calls(scan, scanned[scan.name]) for scan in divided}
-                    await self._query(tables, result, schema)
+                    await self._query_in_memory(tables, result, schema)
                     # A row of a repartitioned input belongs to one slice only.
                     tables |= {each.name: tables[each.name].slice(0, 0) for each in stage.exchanges if each.kind is not ExchangeKind.ALL}
             return await result.finish()
 
-    async def _query(self, tables: Mapping[str, pa.Table], result: SpoolPart, schema: pa.Schema) -> None:
-        begun = time.perf_counter()
-        if self._stage.is_scan:
-            found = tables[self._stage.scans[0].table_name].select(schema.names)
+    async def _query_in_memory(self, tables: Mapping[str, pa.Table], result: SpoolPart, schema: pa.Schema) -> None:
+        """Run the query.  If DuckDB lacks memory although it can spill, run it over smaller parts, as if more nodes shared the rows."""
+        try:
+            found = await self._query(tables)
+        except OutOfMemoryError:
+            if not self.is_divisible:
+                raise
+            async with aclosing(self._smaller_parts(tables)) as parts:
+                async for part in parts:
+                    await _add_all(await self._query(part), result, schema)
         else:
-            with self._calls.counting():
-                found = await self._duckdb.run(
-                    self._stage.sql, {**tables, **self._beside}, is_bounded=True, functions=self._stage.functions
-                )
-            self._engine_s += time.perf_counter() - begun
-        for batch in joined_batches(found.to_batches(), schema):
-            await result.add(batch)
-            await turn()
+            await _add_all(found, result, schema)
+
+    @property
+    def is_divisible(self) -> bool:
+        """Whether its query may run over several parts of its rows.  The result of a sort would not be in order."""
+        kinds = {each.kind for each in self._stage.exchanges} - {ExchangeKind.ALL}
+        return ExchangeKind.ORDER not in kinds and (bool(kinds) or any(scan.is_divided for scan in self._stage.scans))
+
+    async def _smaller_parts(self, tables: Mapping[str, pa.Table]) -> AsyncGenerator[dict[str, pa.Table], None]:
+        """Divide the repartitioned inputs by their buckets, and the other divided ones anyhow."""
+        stage, query, kept = self._stage, self._request.query, KeptRows(self._duckdb)
+        hashed = [each for each in stage.exchanges if each.kind is ExchangeKind.HASH]
+        anyhow = [each.name for each in stage.exchanges if each.kind is ExchangeKind.LOCAL]
+        anyhow += [scan.table_name for scan in stage.scans if scan.is_divided]
+        for exchange in hashed:
+            kept.keep(query, exchange.name, tables[exchange.name])
+        for at, (start, end) in enumerate(_smaller_intervals(self._request.inputs)):
+            part, spool = dict(tables), self._duckdb.spool(share=MEMORY_PART)
+            for name in anyhow:
+                rows = len(tables[name])
+                part[name] = tables[name][at * rows // SMALLER_PARTS : (at + 1) * rows // SMALLER_PARTS]
+            for exchange in hashed:
+                columns, buckets = tuple([(name, name) for _, name in exchange.columns]), Buckets(exchange.bucket_sql, start, end)
+                with spool.part(tables[exchange.name].schema) as own:
+                    async with aclosing(kept.batches(FetchRequest(query, exchange.name, columns, buckets))) as batches:
+                        async for batch in batches:
+                            await own.add(batch)
+                    part[exchange.name] = await own.finish()
+            yield part
+
+    async def _query(self, tables: Mapping[str, pa.Table]) -> pa.Table:
+        stage, begun = self._stage, time.perf_counter()
+        if stage.is_scan:
+            return tables[stage.scans[0].table_name]
+        with self._calls.counting():
+            found = await self._duckdb.run(stage.sql, {**tables, **self._beside}, is_bounded=True, functions=stage.functions)
+        self._engine_s += time.perf_counter() - begun
+        return found
 
     # ---- Inputs ----
 
@@ -300,6 +339,20 @@ class _Task:
 
     def _count(self, leaf: str, counts: FragmentCounts) -> None:
         self.scans[leaf] = self.scans.get(leaf, FragmentCounts()).plus(counts)
+
+
+async def _add_all(rows: pa.Table, result: SpoolPart, schema: pa.Schema) -> None:
+    for batch in joined_batches(rows.select(schema.names).to_batches(), schema):
+        await result.add(batch)
+        await turn()
+
+
+def _smaller_intervals(inputs: Sequence[TaskInput]) -> list[tuple[int, int]]:
+    """Divide a task's buckets.  Together the intervals have all buckets, because rows that any task may get can have any of them."""
+    parts = [request.part for each in inputs if not isinstance(each.rows, bytes) for _, request in each.rows]
+    own = next((part for part in parts if isinstance(part, Buckets)), Buckets("", 0, BUCKETS))
+    inner = [own.start + at * (own.end - own.start) // SMALLER_PARTS for at in range(1, SMALLER_PARTS)]
+    return list(pairwise([0, *inner, BUCKETS]))
 
 
 def _visible(rows: pa.RecordBatch | pa.Table) -> pa.RecordBatch | pa.Table:

@@ -30,7 +30,7 @@ from dsdb.flow.shares import NodeSpeeds
 from dsdb.kv.errors import KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound
 from dsdb.node.node_config import QUERY_BYTES
 from dsdb.sql.duckdb.runtime import spool
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import OutOfMemoryError, SqlError
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.exchanges import builder, sizes
 from dsdb.sql.ports.transactions import ExchangeBrokenError
@@ -215,6 +215,20 @@ class ExchangeSimulation(Simulation):
 
             return wrapped
 
+        def query(original: Any) -> Any:
+            begun = weakref.WeakSet[object]()
+
+            async def wrapped(own: Any, tables: Any) -> Any:
+                is_first = own not in begun
+                begun.add(own)
+                if is_first and own.is_divisible and self.choices.random() < 0.15:
+                    self.events["task: smaller parts"] += 1
+                    raise OutOfMemoryError("DuckDB lacks memory")
+                return await original(own, tables)
+
+            return wrapped
+
+        self.hooks.wrap(task._Task, "_query", query)
         self.hooks.wrap(graph.GraphRunner, "run", run_graph)
         self.hooks.wrap(task.TaskRunner, "run", run_task)
         self.hooks.wrap(exchange.KeptRows, "batches", batches)

@@ -12,7 +12,7 @@ def test_generated_queries_run_as_graphs() -> None:
     events = Counter[str]()
     exchange_sim.simulate(1, events, (exchange_sim.CANCEL, "resets"), queries=12, struck=4)
     assert events["query: by a graph"] >= 8
-    assert all(events[name] for name in ("exchange: hash", "exchange: all", "batches in files", "fault: cancel"))
+    assert all(events[name] for name in ("exchange: hash", "exchange: all", "batches in files", "task: smaller parts", "fault: cancel"))
 
 
 @pytest.mark.long
