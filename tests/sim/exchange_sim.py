@@ -33,6 +33,7 @@ from dsdb.sql.duckdb.runtime import spool
 from dsdb.sql.errors import OutOfMemoryError, SqlError
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.exchanges import builder, sizes
+from dsdb.sql.plan.exchanges import queries as exchange_queries
 from dsdb.sql.ports.transactions import ExchangeBrokenError
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account, clear_frames
 from dsdb.sql.types.sql_type import TypeName
@@ -160,6 +161,7 @@ class ExchangeSimulation(Simulation):
             *[(graph, name, 6) for name in ("SCANNED_ROWS_MIN", "RECEIVED_ROWS_MIN")],
             (exchange, "SPREAD_RUN_ROWS", 1),
             (sizes, "KEY_SHARE_MAX", 1.0),
+            (exchange_queries, "EQUAL_ROWS_MIN", 0.2),
             (task, "LARGE_ROWS_MIN", 0),
         ):
             wrap(module, name, lambda _, value=value: value)

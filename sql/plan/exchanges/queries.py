@@ -48,6 +48,8 @@ from dsdb.sql.types.sql_type import BIGINT
 
 CONDITION_SHARE, CONDITIONS_SHARE_MIN = 0.4, 0.05
 """The share of a query's rows that a condition on them is taken to leave, and all conditions together at least."""
+EQUAL_ROWS_MIN = 4
+"""Dropping duplicates before an exchange pays if a task has so many copies of a row."""
 _COMPARED = (SubQueryKind.ANY, SubQueryKind.ALL)
 
 
@@ -128,7 +130,7 @@ class Planner:
         """Let each task drop its equal rows, if that probably spares sending many."""
         columns = list(map(self._sizes.column, rows.columns))
         size = self._sizes.groups(columns, rows.size) * self._sizes.nodes
-        if not rows.distribution.is_divided or size >= rows.size or rows.distribution.keeps_together(columns):
+        if not rows.distribution.is_divided or size * EQUAL_ROWS_MIN >= rows.size or rows.distribution.keeps_together(columns):
             return rows
         return self._builder.derived(Select(self._builder.outputs(rows.columns), rows.item, is_distinct=True), DIVIDED, size)
 
