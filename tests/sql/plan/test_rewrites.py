@@ -35,8 +35,8 @@ EFFECTS = [
     (
         "imply_in_sub_queries",
         "rows",
-        "SELECT id FROM users u WHERE tenant = 2 AND NOT EXISTS (SELECT FROM posts WHERE tenant = u.tenant AND stars + 7 > u.id)",
-        "posts\n        Index Cond: (tenant = 2)",
+        "SELECT id FROM users u WHERE tenant = 2 AND NOT EXISTS (SELECT FROM posts WHERE author = u.tenant AND stars + 7 > u.id)",
+        "(author = 2)",
     ),
     (
         "imply_in_sub_queries",
