@@ -17,11 +17,12 @@ from dsdb.sql.execute.duckdb_queries.key_transfer import CONDITIONS_SHARE, Filte
 from dsdb.sql.functions.python_udfs import udfs_in
 from dsdb.sql.ir.evaluate import compile_row, is_evaluable
 from dsdb.sql.ir.rewriting import column_names
-from dsdb.sql.plan.duckdb_plans.select import LeafPlan
+from dsdb.sql.plan.duckdb_plans.inner_keys import inner_key_edges
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.stages import scan_name, view_sql
 from dsdb.sql.plan.strategy import RunLocally
-from dsdb.sql.ports.stages import TableScan
+from dsdb.sql.ports.stages import KeyEdge, TableScan
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
@@ -30,10 +31,12 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
 from dsdb.timeline import statement_progress
 
-LARGE_ROWS_MIN = 1_000_000
+LARGE_ROWS_MIN = 500_000
 """DuckDB joins fewer rows in about the time that it takes to find the keys."""
 FEW_ROWS_MAX = 200
 """Testing this many rows one by one takes less time than a query in DuckDB."""
+_EDGES = "all edges"
+"""A key of `SelectPlan.memos`."""
 
 
 async def read_scans(
@@ -61,12 +64,13 @@ async def read_scans(
         tables = await read({name: with_key_bounds(scans[name], filters)})
         return None if tables is None else tables[0]
 
-    large = {edge.target for edge in plan.edges if strategy.table_rows.get(edge.target, 0) >= LARGE_ROWS_MIN}
+    edges = await run_in_thread_if_heavy(_all_edges, plan) if len(plan.leaves) > 1 else ()
+    large = {edge.target for edge in edges if strategy.table_rows.get(edge.target, 0) >= LARGE_ROWS_MIN}
     small = {name: scan for name, scan in scans.items() if name not in large}
     if (found := await read(small) if small else []) is None:
         return None
     tables = dict(zip(small, found, strict=True))
-    if large or (plan.edges and any(table.num_rows >= LARGE_ROWS_MIN for table in found)):
+    if large or (edges and any(table.num_rows >= LARGE_ROWS_MIN for table in found)):
         inputs = {
             leaf.input_name: JoinInput(
                 table=tables.get(leaf.input_name),
@@ -78,10 +82,18 @@ async def read_scans(
             )
             for leaf in plan.leaves
         }
-        if not await transfer_keys(inputs, plan.edges, LARGE_ROWS_MIN, duckdb.threads):
+        if not await transfer_keys(inputs, edges, LARGE_ROWS_MIN, duckdb.threads):
             return None
         tables = {name: each.table for name, each in inputs.items()}
     return {scan_name(leaf): tables[leaf.input_name] for leaf in plan.leaves}
+
+
+def _all_edges(plan: SelectPlan) -> Sequence[KeyEdge]:
+    """Return a plan's join keys, with those that pass into its inner queries."""
+    if not isinstance(found := plan.memos.get(_EDGES), tuple):
+        inner = () if plan.gateway is None else inner_key_edges(plan.gateway, {leaf.input_name for leaf in plan.leaves})
+        found = plan.memos[_EDGES] = tuple(dict.fromkeys([*plan.edges, *inner]))
+    return found
 
 
 async def _keys(leaf: LeafPlan, rows: pa.Table, columns: Sequence[str], parameters: Sequence[Datum], duckdb: DuckdbRunner) -> pa.Table:

@@ -10,6 +10,8 @@ Invariants:
 - A row is left out only if the condition is false or NULL for it with every row of the other table.  So only conjuncts of WHERE count,
   those of ON of inner joins in blocks without RIGHT and FULL JOIN, and those of a LEFT JOIN for the table that it may extend with NULL.
 - The target is a table of the same block as the condition.
+
+Not here: the keys that pass into other blocks (`inner_keys`).
 """
 
 from collections.abc import Iterator, Mapping
@@ -28,7 +30,7 @@ def key_edges(tree: Query, owners: Mapping[str, str]) -> tuple[KeyEdge, ...]:
     edges: list[KeyEdge] = []
     for block in [node for node in relations_in(tree) if owners and isinstance(node, Block)]:
         direct = set(_tables(block))
-        for conjunct in _conditions(block):
+        for conjunct in conditions_of(block):
             edges += _edges(conjunct, owners, direct)
         for extended, conjunct in _outer_conditions(block):
             edges += _edges(conjunct, owners, {extended})
@@ -45,7 +47,8 @@ def _tables(block: Block) -> Iterator[str]:
             yield from _tables(inner)
 
 
-def _conditions(block: Block) -> Iterator[Scalar]:
+def conditions_of(block: Block) -> Iterator[Scalar]:
+    """Yield the conjuncts that are true for each row of a block."""
     if isinstance(block, Select):
         yield from conjuncts_of(block.where)
     if not any(join.side.extends_left for join in block.joins):
@@ -67,8 +70,7 @@ def _edges(conjunct: Scalar, owners: Mapping[str, str], direct: set[str]) -> Ite
     right = _only_column(other.query) if is_among and isinstance(other, SubQuery) else other
     if not (isinstance(left, ColumnRef) and isinstance(right, ColumnRef)):
         return
-    types = left.type, right.type
-    if not all(map(_is_key, types)) or not (types[0].name is types[1].name or all(type_.is_integer for type_ in types)):
+    if not are_keys(left.type, right.type):
         return
     for source, target in ((right, left),) if is_among else ((left, right), (right, left)):
         from_, to = owners.get(source.name), owners.get(target.name)
@@ -79,6 +81,11 @@ def _edges(conjunct: Scalar, owners: Mapping[str, str], direct: set[str]) -> Ite
 def _only_column(query: Query) -> Scalar | None:
     """Return the table's column that a query with one output selects: whatever else it does, its values are among the column's."""
     return query.outputs[0].value if isinstance(query, Select) and len(query.outputs) == 1 else None
+
+
+def are_keys(left: SqlType, right: SqlType) -> bool:
+    """Tell whether the values of one type can restrict those of the other."""
+    return _is_key(left) and _is_key(right) and (left.name is right.name or (left.is_integer and right.is_integer))
 
 
 def _is_key(type_: SqlType) -> bool:

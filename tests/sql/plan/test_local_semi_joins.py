@@ -1,5 +1,6 @@
 """A query that runs locally drops rows without a partner before DuckDB joins them, which changes no answer."""
 
+import random
 from collections.abc import Mapping
 from typing import Any
 
@@ -12,6 +13,7 @@ from dsdb.sql.plan.runs import key_filters
 from dsdb.sql.plan.runs.key_filters import KeyFilter, filtered
 from tests.sql.select_session import SelectSession, shown
 
+TOTALS = "SELECT user_id, sum(amount) AS total FROM orders GROUP BY user_id"
 ROWS_LEFT = {
     "SELECT name, amount FROM users JOIN orders ON id = user_id WHERE city = 'berlin'": [5, 2],
     "SELECT name, amount FROM users LEFT JOIN orders ON id = user_id WHERE age > 29": [5, 2],
@@ -20,6 +22,18 @@ ROWS_LEFT = {
     # The keys pass through the second table to the third.
     "SELECT a.amount, b.amount FROM users, orders a, orders b WHERE id = a.user_id AND a.day = b.day AND name = 'bob'": [5, 1, 2],
     "SELECT name FROM empty a, empty b, users WHERE a.id = b.id AND b.id = users.id": [0, 0, 0],
+    # The keys pass into other queries.
+    f"SELECT name, total FROM users JOIN ({TOTALS}) t ON id = user_id WHERE city = 'berlin'": [5, 2],
+    f"SELECT name FROM users WHERE city = 'berlin' AND id IN (SELECT user_id FROM ({TOTALS}) t WHERE total > 0)": [5, 2],
+    f"SELECT name FROM users JOIN ({TOTALS} UNION ALL {TOTALS}) t ON id = user_id WHERE city = 'berlin'": [5, 2, 2],
+    f"WITH t AS ({TOTALS}) SELECT name FROM users, t a, t b WHERE id = a.user_id AND a.user_id = b.user_id AND city = 'berlin'": [2, 5],
+    # Other rows of those queries affect the result.
+    f"WITH t AS ({TOTALS}) SELECT name, (SELECT max(total) FROM t) FROM users JOIN t ON id = user_id WHERE name = 'bob'": [5, 5],
+    f"SELECT name FROM users JOIN ({TOTALS} ORDER BY 2, 1 LIMIT 1) t ON id = user_id WHERE city = 'berlin'": [5, 5],
+    "SELECT n FROM users JOIN (SELECT user_id, count(*) OVER () n FROM orders) t ON id = user_id WHERE city = 'berlin'": [5, 5],
+    "SELECT name FROM users JOIN (SELECT max(user_id) m FROM orders) t ON id = m WHERE city = 'berlin'": [5, 5],
+    "SELECT name, id IN (SELECT user_id FROM orders) FROM users WHERE city = 'berlin'": [5, 5],
+    "SELECT name FROM users WHERE city = 'berlin' AND id NOT IN (SELECT user_id FROM orders)": [5, 5],
     # Rows without a partner count.
     "SELECT name, amount FROM users RIGHT JOIN orders ON id = user_id AND city = 'berlin'": [5, 5],
     "SELECT name, amount FROM users FULL JOIN orders ON id = user_id AND city = 'berlin'": [5, 5],
@@ -48,6 +62,45 @@ def test_rows_without_a_partner_do_not_reach_duckdb(monkeypatch: pytest.MonkeyPa
             for sql, expected in ROWS_LEFT.items():
                 assert sorted(shown(*await session.result(sql))) == whole[sql], sql
                 assert left == expected, sql
+
+    trio.run(main)
+
+
+def _nested(chance: random.Random, depth: int, shared: list[str]) -> str:
+    """Return a query with two integer columns, k and v."""
+    if not depth:
+        tables = ["SELECT id AS k, age % 7 AS v FROM users", "SELECT user_id AS k, amount::int % 5 AS v FROM orders"]
+        few = f"SELECT id AS k, id % 3 AS v FROM users WHERE id % 3 = {chance.randrange(3)}"
+        return chance.choice([*tables, few, *[f"SELECT k, v FROM {name}" for name in shared]])
+    a, b = (f"({_nested(chance, chance.randrange(depth), shared)})" for _ in range(2))
+    side, column = chance.choice(["", "LEFT", "RIGHT", "FULL"]), chance.choice("kv")
+    return chance.choice(
+        [
+            f"SELECT {chance.choice('ab')}.k, {chance.choice('ab')}.v FROM {a} a {side} JOIN {b} b ON a.k = b.{column}",
+            f"SELECT id AS k, v FROM users, {a} a WHERE id = a.{column} AND id % 2 = {chance.randrange(2)}",
+            f"SELECT k, v FROM {a} a WHERE k {chance.choice(['IN', 'NOT IN'])} (SELECT {column} FROM {b} b)",
+            f"SELECT k, v FROM {a} a {chance.choice(['UNION', 'UNION ALL', 'EXCEPT', 'INTERSECT'])} SELECT v, k FROM {b} b",
+            f"SELECT k, count(*)::int AS v FROM {a} a GROUP BY {chance.choice(['k', 'ROLLUP (k)'])}",
+            f"SELECT k, (rank() OVER (ORDER BY k))::int AS v FROM {a} a",
+            f"SELECT {chance.choice(['', 'DISTINCT', 'DISTINCT ON (v)'])} k, v FROM {a} a ORDER BY v, k {chance.choice(['', 'LIMIT 2'])}",
+        ]
+    )
+
+
+def test_keys_that_pass_into_nested_queries_change_no_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    chance, queries = random.Random(1), list[str]()
+    for _ in range(150):
+        shared, rows = _nested(chance, 1, []), _nested(chance, 2, ["w"])
+        queries.append(f"WITH w AS ({shared}) SELECT id, k, v FROM users, ({rows}) r WHERE id = k AND id % 3 = {chance.randrange(3)}")
+
+    async def main() -> None:
+        async with SelectSession(has_all=True) as session:
+            whole = [sorted(shown(*await session.result(sql))) for sql in queries]
+            assert sum(map(bool, whole)) > len(whole) / 3
+            monkeypatch.setattr(local_scans, "LARGE_ROWS_MIN", 1)
+            monkeypatch.setattr(key_transfer, "PASSING_SHARE_MAX", 1)
+            for sql, expected in zip(queries, whole):
+                assert sorted(shown(*await session.result(sql))) == expected, sql
 
     trio.run(main)
 
