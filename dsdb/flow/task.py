@@ -193,7 +193,7 @@ class _Task:
 
     async def run(self) -> pa.Table:
         stage, inputs = self._stage, await self._restricted_inputs()
-        tables = {exchange.name: inputs[exchange.name].table for exchange in stage.exchanges}
+        tables: dict[str, pa.Table] = {exchange.name: inputs[exchange.name].table for exchange in stage.exchanges}
         tables |= {scan.table_name: await self._with_calls(scan, inputs[scan.name].table) for scan in stage.scans if not scan.is_divided}
         divided = [scan for scan in stage.scans if scan.is_divided]
         schema = pa.ipc.read_schema(pa.py_buffer(stage.schema))

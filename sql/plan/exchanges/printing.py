@@ -22,7 +22,7 @@ from dsdb.sql.ir.relational import Compound, Query, Relational, TableInput
 from dsdb.sql.ir.rewriting import column_names, find_relations, relations_in, substitute_parameters, transformed
 from dsdb.sql.ir.scalars import Scalar, column_of, constant
 from dsdb.sql.plan.duckdb_plans.join_keys import key_edges
-from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.duckdb_plans.select import ChangesInput, GivenInput, LeafPlan, SelectPlan, VirtualInput
 from dsdb.sql.plan.estimates.estimate import LeafEstimate
 from dsdb.sql.plan.exchanges.builder import PlannedExchange, PlannedStage, StageBuilder, Thresholds
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, Rows
@@ -102,7 +102,8 @@ def plan_graph(request: GraphRequest) -> PlannedGraph | None:
 def _given_columns(plan: SelectPlan, used: set[str]) -> dict[str, tuple[str, ...]]:
     """Return the columns that the query needs of each table.  Counting rows needs one."""
     found = {leaf.input_name: tuple([name for name in leaf.shipped if name in used]) or leaf.shipped[:1] for leaf in plan.leaves}
-    return found | {use.input_name: tuple([name for name, _ in use.columns]) for use in (*plan.virtual, *plan.given, *plan.changes)}
+    others: list[VirtualInput | GivenInput | ChangesInput] = [*plan.virtual, *plan.given, *plan.changes]
+    return found | {use.input_name: tuple([name for name, _ in use.columns]) for use in others}
 
 
 def _input_names(query: Query) -> list[str]:
@@ -229,7 +230,7 @@ def _bucket_sql(planned: PlannedExchange, keys: Sequence[str]) -> str:
 def _is_value(text: str, key: Scalar, value: Datum) -> str:
     if value is None:
         return f"{text} IS NULL"
-    return f"{text} = {value if key.type.is_integer else duckdb_sql(constant(value, key.type))}"
+    return f"{text} = {str(value) if key.type.is_integer else duckdb_sql(constant(value, key.type))}"
 
 
 def _spelled(planned: PlannedExchange, keys: Sequence[str]) -> str:
