@@ -37,6 +37,7 @@ from dsdb.sql.errors import DiskFullError, InternalError, SqlError
 from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind, ScanInput, SortColumn, Stage, StageGraph, Workers
 from dsdb.sql.ports.stages import StageReport, TableScan
 from dsdb.sql.ports.transactions import ExchangeBrokenError
+from dsdb.sql.resources.memory_budget import clear_frames
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.timeline import statement_progress
@@ -444,5 +445,7 @@ async def _run_all(tasks: Sequence[Callable[[], Awaitable[None]]]) -> None:
     async with trio.open_nursery() as nursery:
         for task in tasks:
             nursery.start_soon(run, task)
+    for later in failures[1:]:
+        clear_frames(later)
     if failures:
         raise failures[0]

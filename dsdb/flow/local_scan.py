@@ -28,7 +28,7 @@ from dsdb.kv.requests import Reply, VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
 from dsdb.sql.duckdb.runtime.spool import SPARE
 from dsdb.sql.ports.stages import FragmentCounts, StageReport, TableScan
-from dsdb.sql.resources.memory_budget import Holding, tied
+from dsdb.sql.resources.memory_budget import Holding, clear_frames, tied
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp
@@ -184,6 +184,7 @@ class LocalReader:
             except KvError as error:
                 if not isinstance(error.detail, _ELSEWHERE):
                     raise txn.port_error(error) from error
+                clear_frames(error)
                 # Only moved leases are worth a restart.  For unreachable ranges the router has waited already.
                 pause_s = next(pauses_s, None) if isinstance(error.detail, _MOVED) else None
                 log.info("a local scan %s: %s", "restarts" if pause_s else "gives way to one on the leaseholders", error)
@@ -232,6 +233,7 @@ class LocalReader:
             except KvError as error:
                 if not isinstance(error.detail, _MOVED) or (pause_s := next(pauses_s, None)) is None:
                     raise
+                clear_frames(error)
                 spans = [
                     span
                     for span in (Span(end, pieces[number].span.end), *[each.span for each in pieces[number + 1 :]])

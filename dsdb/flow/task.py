@@ -33,7 +33,7 @@ from dsdb.sql.duckdb.runtime.spool import Spool, SpoolPart
 from dsdb.sql.errors import OutOfMemoryError, SqlError
 from dsdb.sql.ports.stage_graph import BUCKETS, ExchangeKind, ScanInput, Stage
 from dsdb.sql.ports.stages import FragmentCounts, TableScan
-from dsdb.sql.resources.memory_budget import BufferSize, tied
+from dsdb.sql.resources.memory_budget import BufferSize, clear_frames, tied
 from dsdb.storage.columnar.scans.duckdb_scan import SELECTED
 from dsdb.storage.encoding.row_arrow import arrow_type
 from dsdb.storage.timestamp import Timestamp
@@ -136,7 +136,11 @@ class TaskRunner:
         """Run a task for another gateway.  Raises KvError, FragmentError."""
         try:
             yield msgspec.msgpack.encode(await self.run(request))
+        except KvError as error:
+            clear_frames(error)
+            raise
         except SqlError as error:
+            clear_frames(error)
             raise FragmentError(error) from error
 
     async def receive(self, wanted: TaskInput, spool: Spool) -> tuple[pa.Table, int]:

@@ -47,7 +47,7 @@ from dsdb.sql.plan.runs.text_codes import NOT_ENCODED, EncodedScans, encode_text
 from dsdb.sql.plan.strategy import Distribute, GatherLeaves, RunGraph, RunLocally, Strategist, Strategy, StreamLeaf
 from dsdb.sql.ports.stages import WIDE_BYTES, LeafStage, StageReport
 from dsdb.sql.ports.transactions import ExchangeBrokenError, StageRunner, Transaction
-from dsdb.sql.resources.memory_budget import tied
+from dsdb.sql.resources.memory_budget import clear_frames, tied
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
@@ -248,11 +248,13 @@ class QueryRun(msgspec.Struct, eq=False):
                 log.info("the stages of a query broke off: %s", error)
                 tries += 1
                 self.report.broken.append(str(error))
+                clear_frames(error)
             except SqlError as error:
                 if not (error.sqlstate.startswith(_VALUE_ERRORS) or isinstance(error, OutOfMemoryError)) or error.context is not None:
                     raise
                 # A stage may compute a value that the whole query does not need, and only the gateway keeps long ones out of DuckDB.
                 is_narrow, tries = False, tries if is_narrow and isinstance(error, NumericOutOfRangeError) else GRAPH_TRIES
+                clear_frames(error)
             self.report.stages.clear()
             graph = await self.strategist.graph(plan, is_narrow=is_narrow) if tries < GRAPH_TRIES else None
         return await self.strategist.gather(plan), given
