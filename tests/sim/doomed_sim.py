@@ -184,6 +184,7 @@ class DoomedSimulation(Simulation):
         await session.run(f"SET isolation_mode = '{chance.choice(('postgres', 'strict'))}'")
         await session.run(f"SET default_transaction_isolation = '{chance.choice(LEVELS)}'")
         await session.run(f"SET executor = '{chance.choice(('auto', 'rows', 'engine'))}'")
+        await session.run(f"SET distribute = {('auto', 'always')[number % 2]}")
         async with trio.open_nursery() as nursery:
             try:
                 await chance.choice((self.run_statements, self.run_do))(script, session, lambda: nursery.start_soon(self.cut_off, host))

@@ -106,6 +106,19 @@ _RARE = (
     "SELECT n FROM r LIMIT 3",
 )
 """Forms that the operators below do not make."""
+BY_TYPE = (
+    "SELECT a.id, b.id FROM {0} a JOIN plain b ON a.e = b.e AND b.id < 9",
+    "SELECT a.id, b.id FROM {0} a FULL JOIN (SELECT * FROM plain WHERE id < 4) b ON a.e = b.e",
+    "SELECT id, e FROM {0} a WHERE e IN (SELECT e FROM plain WHERE id < 3) AND NOT EXISTS (SELECT FROM guarded WHERE id = 0 AND e = a.e)",
+    "SELECT count(*), sum(id), count(DISTINCT j) FROM {0} a GROUP BY e",
+    "SELECT count(*), array_agg(id ORDER BY id), grouping(e) FROM {0} a GROUP BY j % 2, ROLLUP (e)",
+    "SELECT count(*), grouping(e) FROM {0} a GROUP BY CUBE (e, j)",
+    "SELECT count(DISTINCT e), count(e) FROM {0} a",
+    "SELECT count(*) FROM (SELECT DISTINCT e FROM {0} a) b UNION ALL SELECT count(*) FROM (SELECT DISTINCT ON (e) id FROM plain) b",
+    "SELECT count(*) FROM (SELECT e FROM {0} a UNION SELECT e FROM plain EXCEPT ALL SELECT e FROM guarded WHERE id < 2) b",
+    "SELECT id, e, count(*) OVER (PARTITION BY e) FROM {0} a",
+)
+"""Each way in which an exchange brings equal values of e together."""
 
 
 class Relation(NamedTuple):
@@ -118,9 +131,9 @@ class Relation(NamedTuple):
 class ExchangeTables:
     """The tables of a seed."""
 
-    def __init__(self, seed: int | str) -> None:
+    def __init__(self, seed: int) -> None:
         self._chance = random.Random(f"tables {seed}")
-        self.key_type, self.values = self._chance.choice(KEY_TYPES)
+        self.key_type, self.values = KEY_TYPES[seed % len(KEY_TYPES)]
 
     def statements(self) -> Iterator[str]:
         """Yield the statements that create, fill and split them."""
@@ -163,8 +176,8 @@ class ExchangeQueries:
     def make(self) -> Query:
         """Make a query."""
         chance, rows = self._chance, self._relation(self._chance.choice((0, 1, 1, 2, 2, 3))).text
-        if chance.random() < 0.25:
-            text = chance.choice((*_VOLATILE, *_RARE)).format(rows)
+        if chance.random() < 0.3:
+            text = chance.choice((*_VOLATILE, *_RARE, *BY_TYPE)).format(rows)
             return Query(f"{self._head()}SELECT * FROM ({text}) v" if self._withs else text)
         if chance.random() < 0.2:
             key, aggregates = chance.choice(("k", "j", "x", "id % 3")), ", ".join(self._aggregate() for _ in range(chance.randint(1, 3)))

@@ -10,6 +10,7 @@ Invariants:
   the gateway's may fail it.
 - Without a fault a graph breaks off only because a range has moved, and fails only for a value that can fail.  The query would hide
   both, as it then gathers its tables.
+- The reads of a graph count in a serializable transaction.
 - Once a query has ended, in any way, no node keeps its rows, memory or files: at once, or after a fault within ORPHANS_S.
 """
 
@@ -26,11 +27,12 @@ from typing import Any, NamedTuple
 import trio
 
 from dsdb.flow import exchange, graph, task
+from dsdb.flow.local_scan import ReadIndexSource
 from dsdb.flow.shares import NodeSpeeds
 from dsdb.kv.errors import KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound
 from dsdb.node.node_config import QUERY_BYTES
 from dsdb.sql.duckdb.runtime import spool
-from dsdb.sql.errors import OutOfMemoryError, SqlError
+from dsdb.sql.errors import OutOfMemoryError, SerializationError, SqlError
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.exchanges import builder, sizes
 from dsdb.sql.plan.exchanges import queries as exchange_queries
@@ -60,6 +62,8 @@ FAULTS = (CANCEL, PAUSE, FULL_DISK, SPLIT, MERGES, MEMBERS, "crash", "power", "p
 QUERIES, STRUCK_QUERIES = 40, 10
 QUERY_S = 60.0
 """Simulated time within which a query ends, whatever the fault."""
+HELD_S, MERGING_S = 12.0, 1.0
+"""How long a task may wait for the end of a fault, and how long nodes merge ranges in one."""
 RELEASED_S = 0.5
 ORPHANS_S = 2 * exchange.CHECK_S + 5
 TRY_AGAIN = ("40001", "40003", "57P03")
@@ -104,8 +108,8 @@ class ExchangeSimulation(Simulation):
         """Decides how a query runs.  Each run of a query seeds it."""
         self.failures: list[tuple[type[Exception], str, bool]] = []
         """Of the graphs of the running query: the kind and text of each error, and whether a move of a range explains it."""
-        self.on_step: Callable[[Host], None] = lambda _: None
-        """Is called when a host begins or ends a task, or gives a batch to one."""
+        self.on_step: Callable[[Host], Awaitable[None]] | None = None
+        """Is called when a host begins or ends a task, begins to read a range, or gives a batch to a task."""
         self.tasks: dict[str, list[trio.lowlevel.Task]] = {}
         """By host: the root of its node, and the client that uses it."""
         self.spools: weakref.WeakSet[spool.Spool] = weakref.WeakSet()
@@ -117,6 +121,7 @@ class ExchangeSimulation(Simulation):
         async with trio.open_nursery() as self.nursery:
             await self.set_up_tables()
             answered = [await self.compare(number) for number in range(self.queries)]
+            await self.check_write_skew()
             faults, good = Faults(self), [each for each in answered if not each[1].sqlstate]
             bank = Case(BANK_SUM), await self.ask(self.hosts[0], Case(BANK_SUM), "never")
             for _ in range(self.struck_queries):
@@ -194,9 +199,9 @@ class ExchangeSimulation(Simulation):
 
         def run_task(original: Any) -> Any:
             async def wrapped(runner: task.TaskRunner, request: task.TaskRequest) -> Any:
-                await self.step(runner.kept)
+                await self.step(runner.duckdb)
                 reply = await original(runner, request)
-                await self.step(runner.kept)
+                await self.step(runner.duckdb)
                 return reply
 
             return wrapped
@@ -206,7 +211,14 @@ class ExchangeSimulation(Simulation):
                 async with aclosing(original(kept, request)) as found:
                     async for batch in found:
                         yield batch
-                        await self.step(kept)
+                        await self.step(kept._duckdb)
+
+            return wrapped
+
+        def scan_snapshot(original: Any) -> Any:
+            async def wrapped(source: ReadIndexSource, *arguments: Any, **options: Any) -> Any:
+                await self.step(source._store)
+                return await original(source, *arguments, **options)
 
             return wrapped
 
@@ -234,14 +246,15 @@ class ExchangeSimulation(Simulation):
         self.hooks.wrap(graph.GraphRunner, "run", run_graph)
         self.hooks.wrap(task.TaskRunner, "run", run_task)
         self.hooks.wrap(exchange.KeptRows, "batches", batches)
+        self.hooks.wrap(ReadIndexSource, "scan_snapshot", scan_snapshot)
         self.hooks.wrap(spool.Spool, "take", take)
         self.hooks.wrap(spool, "check_room", lambda _: self.check_room)
 
-    async def step(self, kept: exchange.KeptRows) -> None:
-        """Let work take some time, in which a fault can strike."""
+    async def step(self, part: object) -> None:
+        """Let the work of a node take some time, in which a fault can strike.  part: its store, or its DuckDB."""
         for host in self.hosts:
-            if host.is_up and parts_of(host).kept_rows is kept:
-                self.on_step(host)
+            if self.on_step is not None and host.is_up and part in (parts_of(host).store, parts_of(host).duckdb):
+                await self.on_step(host)
         await trio.sleep(self.choices.choice((0, 0, 0.001, 0.02)))
 
     def check_room(self, directory: Path, size: int, more: int) -> None:
@@ -313,6 +326,20 @@ class ExchangeSimulation(Simulation):
         await self.check_nothing_is_kept(RELEASED_S, about)
         return case, expected
 
+    async def check_write_skew(self) -> None:
+        """Two transactions read the bank by graphs, and each changes an account.  Raises Violation if both commit."""
+        sessions = [Session(host.node, statement_s=QUERY_S) for host in self.chance.sample(self.hosts, 2) if host.node is not None]
+        for session in sessions:
+            for text in ("SET executor = engine", "SET distribute = always", "BEGIN ISOLATION LEVEL SERIALIZABLE", BANK_SUM.text):
+                await session.run(text)
+        with suppress(SerializationError):
+            for session, account in zip(sessions, self.chance.sample(range(ACCOUNTS), 2)):
+                for text in ("SET executor = rows", f"UPDATE bank SET balance = balance + 1 WHERE id = {account}", "COMMIT"):
+                    await session.run(text)
+            raise Violation("two transactions have each missed the write of the other")
+        for session in sessions:
+            await session.end()
+
     async def check_nothing_is_kept(self, within_s: float, after: str) -> None:
         """Raises Violation.  The garbage collector is off, so rows in a cycle of references count as kept."""
         end = trio.current_time() + within_s
@@ -338,13 +365,16 @@ class ExchangeSimulation(Simulation):
         """Run a query, with a fault at one of its steps.  Raises Violation."""
         chance, kind = self.chance, self.chance.choice(self.mix.faults)
         gateway, asking, ended = chance.choice(self.hosts), trio.CancelScope(), trio.Event()
-        steps_left, working = chance.randint(1, chance.choice((4, 15, 40))), list[Host]()
-        is_due, about = trio.Event(), f"{kind} in {case}"
+        steps, working = chance.randint(1, chance.choice((4, 15, 40))), list[Host]()
+        is_due, is_over, about = trio.Event(), trio.Event(), f"{kind} in {case}"
 
-        def on_step(host: Host) -> None:
+        async def on_step(host: Host) -> None:
             working.append(host)
-            if len(working) == steps_left:
+            if len(working) == steps:
                 is_due.set()
+                # Ranges move more slowly than such small tasks run.
+                with trio.move_on_after(0 if kind == FULL_DISK else chance.choice((0, HELD_S, HELD_S))):
+                    await is_over.wait()
 
         async def ask() -> None:
             self.tasks[gateway.name][1:] = [trio.lowlevel.current_task()]
@@ -377,6 +407,7 @@ class ExchangeSimulation(Simulation):
             self.events[f"fault: {kind}"] += not ended.is_set()
             await self.fault(faults, kind, host, asking, ended.wait)
             self.heal()
+            is_over.set()
             await ended.wait()
             nursery.cancel_scope.cancel()
         if kind in (CANCEL, FULL_DISK):
@@ -399,6 +430,10 @@ class ExchangeSimulation(Simulation):
         elif kind == SPLIT:
             for table in self.chance.sample(SPLIT_TABLES, 3):
                 await self.patiently(self.hosts.index(host), f"ALTER TABLE {table} SPLIT AT VALUES ({self.chance.randrange(ACCOUNTS)})")
+        elif kind == MERGES:
+            for pause_s in (MERGING_S, 0):
+                await faults.strike(kind, host)
+                await trio.sleep(pause_s)
         else:
             await faults.strike(kind, host)
 
