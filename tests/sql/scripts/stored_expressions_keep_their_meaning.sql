@@ -255,3 +255,18 @@ CHECK (((f * (2)::double precision) > (n)::double precision)) | CHECK ((f * 2::d
 CHECK (((n >= (0)::numeric) AND (n <= 2.5))) | CHECK (n >= 0::numeric AND n <= 2.5)
 CHECK ((((v)::text = ANY ((ARRAY['a'::character varying, 'b'::character varying])::text[])) AND (length((v)::text) < 5))) | CHECK ((v::text = ANY (ARRAY['a'::character varying, 'b'::character varying]::text[])) AND length(v::text) < 5)
 SELECT 3
+
+# A cast after a prefix operator needs no parentheses, and the roots take doubles.
+
+CREATE TABLE signed (n numeric, t text, i int, CONSTRAINT a CHECK (-(n::int) = 1), CONSTRAINT b CHECK (~ t::int > @ n::int), CONSTRAINT c CHECK (|/ i < - '2'::bigint), CONSTRAINT d CHECK (@ -2 > (-i)::bigint), CONSTRAINT e CHECK (- n::int::bigint < - (i + 1)::bigint), CONSTRAINT f CHECK (- (-i) < -(2::bigint)), CONSTRAINT g CHECK (||/ n < |/ '4')); SELECT pg_get_constraintdef(oid), pg_get_constraintdef(oid, true) AS pretty FROM pg_constraint WHERE conrelid = 'signed'::regclass ORDER BY conname;
+---
+CREATE TABLE
+pg_get_constraintdef | pretty
+CHECK (((- (n)::integer) = 1)) | CHECK ((- n::integer) = 1)
+CHECK (((~ (t)::integer) > (@ (n)::integer))) | CHECK ((~ t::integer) > (@ n::integer))
+CHECK (((|/ (i)::double precision) < ((- '2'::bigint))::double precision)) | CHECK ((|/ i::double precision) < (- '2'::bigint)::double precision)
+CHECK (((@ '-2'::integer) > ((- i))::bigint)) | CHECK ((@ '-2'::integer) > (- i)::bigint)
+CHECK (((- ((n)::integer)::bigint) < (- ((i + 1))::bigint))) | CHECK ((- n::integer::bigint) < (- (i + 1)::bigint))
+CHECK (((- (- i)) < (- (2)::bigint))) | CHECK ((- (- i)) < (- 2::bigint))
+CHECK (((||/ (n)::double precision) < (|/ '4'::double precision))) | CHECK ((||/ n::double precision) < (|/ '4'::double precision))
+SELECT 7
