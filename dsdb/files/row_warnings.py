@@ -69,19 +69,33 @@ def last_row_warning(piece: Piece) -> str | None:
     return f"line {(record or _record(piece, piece.rows - 1)).line}: {what} is taken as one of the table"
 
 
-def text_warning(array: "pa.Array", piece: Piece, name: str, before: SqlType) -> str | None:
-    """Return a warning that says why a column is TEXT; None if it is plainly text.  before: its type by the rows above the piece."""
+def text_warning(array: "pa.Array", piece: Piece, name: str, before: SqlType, too_long: str | None) -> str | None:
+    """Return a warning that says why a column is TEXT; None if it is plainly text.
+
+    before: its type by the rows above the piece.  too_long: see `ColumnType.too_long`.
+    """
     import pyarrow as pa
 
     try:
         texts = array.cast(pa.string())
     except pa.ArrowInvalid:
         return None
-    found = _reason(texts, before, piece.marked_as if name in piece.texts else None)
+    marked_as = piece.marked_as if name in piece.texts else None
+    found = _reason(texts, before, marked_as) if too_long is None else _reason_of_digits(texts, too_long)
     if found is None:
         return None
     row, reason = found
     return f'line {_record(piece, row).line}, column "{name}": {texts[row].as_py()[:80]!r} {reason}, so the column is TEXT'
+
+
+def _reason_of_digits(texts: "pa.Array", too_long: str) -> tuple[int, str]:
+    """Return the row and the reason for numbers that no type holds together.  The long one may be in an earlier piece or file."""
+    import pyarrow.compute as pc
+
+    if (row := pc.index(texts, too_long).as_py()) >= 0:
+        return row, "has too many digits"
+    reason = f"or a value below it needs DOUBLE PRECISION, for which {too_long[:80]!r} has too many digits"
+    return pc.index(texts.is_valid(), True).as_py(), reason
 
 
 def _reason(texts: "pa.Array", before: SqlType, marked_as: str | None) -> tuple[int, str] | None:

@@ -427,7 +427,7 @@ def columns_in(
                 before, array = found.type(), found.without_quoted_nulls(texts, options)
                 _add(found, array, options, is_string=_is_string(piece, own_name))
                 if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
-                    doubt = text_warning(array, piece, own_name, before)
+                    doubt = text_warning(array, piece, own_name, before, found.too_long)
                     doubts[name] = doubt and f"{file.name}, {doubt}"
             if is_done := is_enough(piece):
                 break

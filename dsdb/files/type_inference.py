@@ -16,6 +16,7 @@ Invariants:
 import re
 from decimal import Decimal
 from functools import lru_cache
+from itertools import filterfalse
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -126,6 +127,11 @@ class ColumnType:
         """Whether it has numbers in several forms, so that two different texts may be the same number."""
         return self._numbers is not None and self.type() != TEXT and self._numbers.mixes_spellings
 
+    @property
+    def too_long(self) -> str | None:
+        """A number with too many digits for a double, if only a double could hold the other values; otherwise None."""
+        return self._numbers.too_long if self._numbers is not None and self._numbers.needs_double else None
+
     def type(self) -> SqlType:
         """Return the type that fits all values so far."""
         if self._is_empty or self._is_text:
@@ -160,7 +166,7 @@ class _Numbers:
     """The form of a column's numbers.
 
     whole, scale: most digits before and after the decimal point.  is_plain: SQL prints doubles in this form.
-    has_points: Python prints them in this form, with 1.0 for 1.  fits_double: a double holds each of them.
+    has_points: Python prints them in this form, with 1.0 for 1.  too_long: the first one that no double holds.
     """
 
     def __init__(self) -> None:
@@ -168,7 +174,7 @@ class _Numbers:
         self._has_exponents = False
         self._is_plain = True
         self._has_points = True
-        self._fits_double = True
+        self.too_long: str | None = None
         self._has_plus = self._has_minus = False
         self._is_unusual = False
         """Whether a number has padding, a plus or no digit before its point, or is -0."""
@@ -228,9 +234,9 @@ class _Numbers:
             self._is_bigint = self._is_bigint and _is_same(texts.array, "int64")
         if self._is_plain or self._has_points:
             self._add_doubles(texts, wholes, scales, first)
-        if self._fits_double and not (self._is_plain or self._has_points):
+        if self.too_long is None and not (self._is_plain or self._has_points):
             long = texts.array.filter(wholes + scales > _DOUBLE_DIGITS)
-            self._fits_double = all(_is_double(text.as_py().decode()) for text in long)
+            self.too_long = next(filterfalse(_is_double, (text.as_py().decode() for text in long)), None)
         return True
 
     def _add_digits(self, first: Any, wholes: Any) -> bool:
@@ -274,19 +280,24 @@ class _Numbers:
         """Whether the numbers have no common form in which each has only one text."""
         return self._is_unusual or self._has_exponents or not (self._is_plain or self._has_points or self._scale_min == self._scale_max)
 
+    @property
+    def needs_double(self) -> bool:
+        """Whether the numbers are neither integers nor fit for a DECIMAL."""
+        return self._has_exponents or (self._scale_max > 0 and self._whole_max + self._scale_max > _DECIMAL_DIGITS_MAX)
+
     def type(self) -> SqlType:
         """Return the type that fits all numbers."""
         digits = self._whole_max + self._scale_max
-        if self._has_exponents:
-            return DOUBLE if self._fits_double else TEXT
+        if self.needs_double:
+            return DOUBLE if self.too_long is None else TEXT
         if not self._scale_max:
             # Without a minus anywhere, a plus probably begins a telephone number.
             return BIGINT if self._is_bigint and (self._has_minus or not self._has_plus) else TEXT
         if self._is_plain:
             return DOUBLE
-        if digits <= _DECIMAL_DIGITS_MAX and (self._scale_min == self._scale_max or not self._has_points):
+        if self._scale_min == self._scale_max or not self._has_points:
             return SqlType(TypeName.DECIMAL, _SHORT_DIGITS if digits <= _SHORT_DIGITS else _DECIMAL_DIGITS_MAX, self._scale_max)
-        return DOUBLE if self._fits_double else TEXT
+        return DOUBLE
 
 
 def _texts(values: "pa.Array") -> _Texts:

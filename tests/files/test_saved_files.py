@@ -224,6 +224,31 @@ def test_suspicious_rows_are_loaded_with_a_warning(connection: Connection, tmp_p
         assert connection.notices == [f"{tmp_path}/x.csv, {text}" for text in words]
 
 
+LONG = "1234567890123456789012345678.0123456789"
+NEEDS_DOUBLE = f"or a value below it needs DOUBLE PRECISION, for which '{LONG}' has too many digits"
+
+
+@pytest.mark.parametrize(
+    ("files", "warning"),
+    [
+        ([[LONG], ["1.5", "2.5", "inf"]], f"1.csv, line 2, column \"v\": '1.5' {NEEDS_DOUBLE}"),
+        ([[LONG], ["1e5"]], f"1.csv, line 2, column \"v\": '1e5' {NEEDS_DOUBLE}"),
+        ([[LONG], ["0.123456789012"]], f"1.csv, line 2, column \"v\": '0.123456789012' {NEEDS_DOUBLE}"),
+        ([["NaN"], ["1.5", "0.12345678901234567891"]], "1.csv, line 3, column \"v\": '0.12345678901234567891' has too many digits"),
+        ([["inf", "1.5", LONG]], f"0.csv, line 4, column \"v\": '{LONG}' has too many digits"),
+    ],
+)
+def test_numbers_without_a_common_type_name_the_long_one(
+    connection: Connection, tmp_path: Path, files: list[list[str]], warning: str
+) -> None:
+    for number, values in enumerate(files):
+        (tmp_path / f"{number}.csv").write_text("k,v\n" + "".join(f"a,{value}\n" for value in values))
+    connection.notices.clear()
+    found = connection.execute(f"SELECT v FROM read_csv('{tmp_path}/*.csv')").fetchall()
+    assert sorted(found) == sorted((value,) for values in files for value in values)
+    assert connection.notices == [f"{tmp_path}/{warning}, so the column is TEXT"]
+
+
 @pytest.mark.parametrize("options", ["", "(HEADER)"])
 def test_a_single_column_may_contain_delimiters(connection: Connection, tmp_path: Path, options: str) -> None:
     connection.execute("DROP TABLE IF EXISTS names")

@@ -236,7 +236,9 @@ class ExpressionPrinter:
         symbol = symbol_of(node)
         # A bare `?` would be read as a parameter.
         symbol = f"OPERATOR(pg_catalog.{symbol})" if symbol.startswith("?") else _with_schema(symbol, node)
-        return Printed(f"{symbol} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
+        # Only the plain style prints a negative number without quotes, and it needs parentheses here.
+        level = Level.ATOM if self.style is Style.PLAIN else Level.CAST
+        return Printed(f"{symbol} {self.operand(node.this, level)}", Level.OPERATOR)
 
     # ---- Conditions ----
 

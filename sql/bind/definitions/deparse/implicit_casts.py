@@ -77,6 +77,8 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
                 _convert(node.expression, TEXT)
             case UserOperator() if isinstance(operator := names.catalog.member(node.operator_id), OperatorDescriptor):
                 _of_arguments([each for each in (node.this, node.expression) if each is not None], operator.operands)
+            case exp.Sqrt() | exp.Cbrt():
+                _convert(node.this, DOUBLE)
             case exp.WithinGroup() if node.this.name == "percentile_cont":
                 for value in [each for each in (*node.this.expressions, node.expression.expressions[0].this) if _type(each).is_numeric]:
                     _convert(value, DOUBLE)
