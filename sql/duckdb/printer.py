@@ -58,23 +58,19 @@ from dsdb.sql.functions.arrays.duckdb_calls import duckdb_items, guarded_call
 from dsdb.sql.functions.decimals import (
     PRECISION_MAX,
     Share,
-    decimal_of,
     duckdb_compared,
     duckdb_distinct,
     duckdb_plain_sum,
     duckdb_quotient,
-    duckdb_sum,
     lack_common_type,
-    precision_and_scale,
-    sum_aggregate_type,
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
 from dsdb.sql.functions.python_udfs import duckdb_message
-from dsdb.sql.functions.short_decimals import duckdb_plain_call, with_short_division
+from dsdb.sql.functions.short_decimals import duckdb_plain_call, forms_of, long_decimal, with_short_division
 from dsdb.sql.functions.sort_keys import duckdb_equality_key, duckdb_first_of_keys, duckdb_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
-from dsdb.sql.ir.properties import is_flat, is_group_aggregate
-from dsdb.sql.ir.relational import Derived, Output, Quantified, Relational, Select, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.ir.properties import is_flat, is_group_aggregate, is_grouped
+from dsdb.sql.ir.relational import Compound, Derived, Output, Quantified, Relational, Select, SubQuery, SubQueryKind, own_nodes
 from dsdb.sql.ir.rewriting import has_query, nodes_in, rewritten, with_columns, with_draws_as_columns
 from dsdb.sql.ir.scalars import (
     ORDER_COMPARATORS,
@@ -124,9 +120,6 @@ from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, UNKN
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import INTERVAL_MICROSECONDS_MAX, INTERVAL_TOO_LONG
-
-SUMMED_PRECISION_MAX = 26
-"""Sums of values with up to so many digits fit DuckDB's DECIMAL."""
 
 
 def duckdb_output(column_sql: str, type_: SqlType) -> str:
@@ -369,16 +362,14 @@ def _is_plain_sum(node: Scalar) -> bool:
     return call_of(node) in ("sum(numeric)", "avg(numeric)") and node.operands[0].type == NUMERIC
 
 
-def _render_plain_sum(node: AggregateCall, clause: str, share: Share | None = None) -> str:
-    name, [summed] = node.overload.name, node.arguments
-    if (fixed := _with_fixed_scale(summed)) is not None:
-        value = f"{'DISTINCT ' if node.is_distinct else ''}{render(fixed)}"
-        total = duckdb_cast(duckdb_sum(value, fixed.type, clause), sum_aggregate_type([fixed.type], ()), NUMERIC)
-        count = f"count({value}){clause}"
-    elif node.is_distinct:
-        return duckdb_distinct(name, render(summed), clause)
-    else:
-        total, count = duckdb_plain_sum(render(summed), clause, share)
+def _render_plain_sum(node: AggregateCall, clause: str, share: Share | None = None, *, divides: bool = True) -> str:
+    """Print sum or avg of a plain DECIMAL.  divides: whether DuckDB divides the short operands of a quotient itself."""
+    name, summed = node.overload.name, render(node.arguments[0])
+    if node.is_distinct:
+        return duckdb_distinct(name, summed, clause)
+    if not divides and (forms := forms_of(summed)).divided:
+        summed = long_decimal(forms.exact)
+    total, count = duckdb_plain_sum(summed, clause, share)
     return total if name == "sum" else duckdb_quotient(total, count)
 
 
@@ -397,25 +388,6 @@ def _render_ordered_set(node: AggregateCall, clause: str) -> str:
         # DuckDB refuses a fraction that is NULL.
         found = duckdb_ordered_set(node.name, f"coalesce({render(given)}, 0)", chosen)
         return f"(CASE WHEN {render(given)} IS NOT NULL THEN {found} END)"
-
-
-def _with_fixed_scale(node: Scalar) -> Scalar | None:
-    """Return a plain CASE as a DECIMAL(p, s), if only a NULL has made it plain.  DuckDB sums these some thirty times as fast."""
-    if not isinstance(node, Case):
-        return None
-    values = node.results
-    bare = [None if is_constant(value) and constant_of(value) is None else _uncast(_narrow_constant(value)) for value in values]
-    bare = [(_with_fixed_scale(value) or value) if value is not None and value.type == NUMERIC else value for value in bare]
-    types = [value.type for value in bare if value is not None]
-    if not types or not all(map(_has_spare_digit, types)):
-        return None
-    precisions, scales = zip(*map(precision_and_scale, types))
-    if len(set(scales)) > 1 or max(precisions) > SUMMED_PRECISION_MAX:
-        return None
-    fixed = decimal_of(max(precisions), scales[0])
-    *results, default = [f"CAST({'NULL' if value is None else render(value)} AS {duckdb_type(fixed)})" for value in bare]
-    branches = " ".join(f"WHEN {_render_condition(when)} THEN {result}" for when, result in zip(node.conditions, results))
-    return duckdb_text(f"(CASE {branches} ELSE {default} END)", fixed)
 
 
 def _render_distinct(node: AggregateCall, arguments: Sequence[str], clause: str) -> str:
@@ -681,6 +653,9 @@ def _is_finite(value: Datum) -> bool:
 
 # ---- Shared summands ----
 
+_DIVIDED_SUMS_MAX = 3
+"""DuckDB plans each long division for 10 ms, in which Python divides 10,000 rows.  Many sums over groups seldom repay that."""
+
 
 def with_shared_summands(select: Relational) -> Relational:
     """Compute the parts of a SELECT's sums of plain DECIMALs in sub-queries below it.  Return other nodes as they are.
@@ -694,6 +669,7 @@ def with_shared_summands(select: Relational) -> Relational:
         return select
     names: dict[str, str] = {}
     levels: list[list[Output]] = []
+    divides = sum(map(_is_shared, own_nodes(*select.results))) <= _DIVIDED_SUMS_MAX or not all(map(_gives_groups, select.items))
 
     def share(text: str, level: int) -> str:
         if text.isidentifier():
@@ -707,13 +683,19 @@ def with_shared_summands(select: Relational) -> Relational:
     def printed(node: Scalar) -> Scalar | None:
         if _is_shared(node):
             total = as_aggregate(node)
-            return duckdb_text(_render_plain_sum(filtered_call(total), _filter_clause(total), share), node.type)
+            return duckdb_text(_render_plain_sum(filtered_call(total), _filter_clause(total), share, divides=divides), node.type)
         return node if isinstance(node, SubQuery) else None
 
     changed = select.with_results(lambda value: rewritten(value, printed))
     for number, outputs in enumerate(filter(None, levels)):
         changed = changed.reading(Derived(replace(changed.only_rows(outputs), is_star=True), f"summands_{number}"))
     return changed
+
+
+def _gives_groups(node: Relational) -> bool:
+    if isinstance(node, Select):
+        return is_grouped(node)
+    return isinstance(node, Derived | Compound) and all(map(_gives_groups, node.inputs()))
 
 
 def _is_shared(node: Scalar) -> bool:

@@ -82,6 +82,7 @@ class Generator:
         """Return the terms of a formula over groups, or over a window."""
         chosen = self._one("", "", "", " FILTER (WHERE j > 0)")
         plain = [f"{self._one('sum', 'sum', 'count')}({self.column()}){over}::numeric", f"max({self._one(*'ijd')}){over}"]
+        plain.append(f"{self._one('sum', 'avg')}(CASE WHEN i > 0 THEN d {self._one('', '', 'ELSE 0.10')} END){over}")
         return [*[f"avg({self.column()}){chosen}{over}" for _ in range(3)], *plain]
 
     def formula(self, terms: Sequence[str], depth: int = 2) -> str:

@@ -21,7 +21,7 @@ from dataclasses import replace
 
 from dsdb.sql.duckdb.formulas.decisions import Leaves
 from dsdb.sql.duckdb.formulas.estimates import deferred, estimate_of
-from dsdb.sql.duckdb.formulas.parts import Leaf, UnfitError, divides, with_leaves
+from dsdb.sql.duckdb.formulas.parts import Leaf, UnfitError, is_costly, with_leaves
 from dsdb.sql.functions.sort_keys import duckdb_sort_key
 from dsdb.sql.ir.properties import group_aggregates, has_volatile
 from dsdb.sql.ir.relational import ChangeScalar, CommonTable, CteReference, Derived, Output, Select, SubQuery, group_keys, outputs_of
@@ -67,7 +67,7 @@ class _Columns:
 
     def late(self, formula: Scalar) -> Scalar:
         """Pass the leaves of a formula, and return it over their columns.  Raises UnfitError."""
-        if not divides(formula):
+        if not is_costly(formula):
             raise UnfitError
         skeleton, leaves = deferred(formula)
         return with_leaves(skeleton, {name: self.whole(value) for name, value in leaves.items()})
@@ -139,7 +139,7 @@ def _is_candidate(keys: Sequence[SortKey], table: str, counts: Sequence[Scalar],
 def with_candidate_extremes(select: Select, names: Iterator[str], render: Render) -> Select:
     """Rewrite a SELECT if it has min() or max() of formulas."""
     calls = [each for each in group_aggregates(*select.results) if each.name in ("min", "max") and each.condition is None]
-    calls = [each for each in dict.fromkeys(calls) if divides(each.arguments[0]) and not has_volatile(each)]
+    calls = [each for each in dict.fromkeys(calls) if is_costly(each.arguments[0]) and not has_volatile(each)]
     if not calls or select.first is None or free_columns(select):
         return select
     columns, over = _Columns(names), Over(tuple(group_keys(select.group)))

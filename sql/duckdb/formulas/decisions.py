@@ -23,6 +23,7 @@ from dsdb.sql.duckdb.formulas.parts import (
     Leaf,
     UnfitError,
     divides,
+    is_costly,
     is_fixed_number,
     is_operation,
     leaf_for,
@@ -79,7 +80,7 @@ class Leaves:
         return skeleton_of(formula, self._named)
 
     def _named(self, value: Scalar) -> Scalar:
-        if isinstance(value, SubQuery) and (select := _dividing_query(value)) is not None:
+        if isinstance(value, SubQuery) and (select := _costly_query(value)) is not None:
             with suppress(UnfitError):
                 return self._of_query(value, select)
         return self._leaf(value, "", value)
@@ -124,17 +125,19 @@ class Fields(Scalar, frozen=True, eq=False):
         return f"struct_pack({', '.join([f'field_{at} := {render(each)}' for at, each in enumerate(self.operands)])})"
 
 
-def _dividing_query(node: Scalar) -> Select | None:
-    """Return the SELECT of a sub-query that computes a quotient for each outer row."""
+def _costly_query(node: Scalar) -> Select | None:
+    """Return the SELECT of a sub-query that computes a costly formula for each outer row."""
     if not isinstance(node, SubQuery) or node.kind is not SubQueryKind.VALUE or not isinstance(select := node.query, Select):
         return None
     is_simple = not (select.is_star or select.is_distinct or select.order)
-    return select if is_simple and divides(select.values[0]) and free_columns(select) else None
+    return select if is_simple and is_costly(select.values[0]) and free_columns(select) else None
 
 
-def has_quotients(formula: Scalar) -> bool:
-    """Tell whether a formula would compute quotients for many rows, also in a sub-query."""
-    return formula.type == NUMERIC and _varies(formula) and (divides(formula) or any(map(_dividing_query, terms_of(formula))))
+def is_worth_estimating(formula: Scalar) -> bool:
+    """Tell whether a formula is costly for many rows, also in a sub-query.  A mere cast has exact forms that are as fast."""
+    if formula.type != NUMERIC or isinstance(formula, Cast) or not _varies(formula):
+        return False
+    return is_costly(formula) or any(map(_costly_query, terms_of(formula)))
 
 
 def _varies(formula: Scalar) -> bool:
@@ -160,18 +163,22 @@ def estimated_comparison(node: Comparison, render: Render) -> str | None:
         return None
     written = [side if old is uncast(old) else old.with_operands([side]) for side, old in zip(sides, node.operands)]
     near, difference = leaves.exact(node.with_operands(written)), added("-", left, right)
+    decided = f"{left.value} {node.operator} {right.value}"
+    if not (left.sum_of_terms or right.sum_of_terms) and any(isinstance(side, Constant) and side.value == 0 for side in sides):
+        # The estimate has the exact sign.
+        return leaves.printer()(f"CASE WHEN {difference.doubt} THEN {near} ELSE {decided} END" if difference.doubt else f"({decided})")
     if difference.scale is not None:
         if_equal = node.operator in (Comparator.EQ, Comparator.LE, Comparator.GE)
         near = f"CASE WHEN {difference.has_units(difference.scale)} THEN {if_equal} ELSE {near} END"
     is_near = any_of([difference.doubt, f"abs({difference.value}) < {difference.error}"])
-    return leaves.printer()(f"CASE WHEN {is_near} THEN {near} ELSE {left.value} {node.operator} {right.value} END")
+    return leaves.printer()(f"CASE WHEN {is_near} THEN {near} ELSE {decided} END")
 
 
 def _is_slow(left: Scalar, right: Scalar) -> bool:
-    """Tell whether the exact comparison would divide for each row, or would cut a text to the scale of a number."""
+    """Tell whether the exact comparison would make a text for each row, or would cut a text to the scale of a number."""
     if NUMERIC not in (uncast(left).type, uncast(right).type):
         return False
-    if has_quotients(uncast(left)) or has_quotients(uncast(right)):
+    if is_worth_estimating(uncast(left)) or is_worth_estimating(uncast(right)):
         return True
     bare = [each.operands[0] if isinstance(each, Cast) and is_operation(each) else each for each in (left, right)]
     return sum([is_fixed_number(each.type) for each in bare]) == 1 and all(map(_varies, bare))
@@ -189,7 +196,7 @@ def estimated_null_test(node: IsNull, render: Render) -> str | None:
 
 
 def _estimated(formula: Scalar, render: Render, least_scale: int = 0) -> tuple[Leaves, Scalar, Estimate] | None:
-    if not has_quotients(formula):
+    if not is_worth_estimating(formula):
         return None
     leaves = Leaves(render)
     try:

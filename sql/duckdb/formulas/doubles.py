@@ -13,10 +13,10 @@ Invariants:
 
 from typing import NamedTuple
 
-from dsdb.sql.duckdb.formulas.decisions import Leaves, has_quotients
-from dsdb.sql.duckdb.formulas.estimates import Estimate, added, estimate_of, multiplied
-from dsdb.sql.duckdb.formulas.parts import QUOTIENT, UnfitError, terms_of
-from dsdb.sql.ir.scalars import Call, Case, Cast, Render, Scalar, call_of
+from dsdb.sql.duckdb.formulas.decisions import Leaves, is_worth_estimating
+from dsdb.sql.duckdb.formulas.estimates import Estimate, added, any_of, estimate_of, multiplied
+from dsdb.sql.duckdb.formulas.parts import UnfitError, divides
+from dsdb.sql.ir.scalars import Call, Case, Cast, Render, Scalar
 from dsdb.sql.types.sql_type import DOUBLE
 
 _SCALE_MAX = 8
@@ -35,7 +35,7 @@ class _Linear(NamedTuple):
 
 def exact_double(node: Cast, render: Render) -> str | None:
     """Print a cast to double precision; None if it has no better form than that of a text."""
-    if node.type != DOUBLE or not has_quotients(node.operands[0]):
+    if node.type != DOUBLE or not is_worth_estimating(node.operands[0]):
         return None
     leaves = Leaves(render)
     try:
@@ -46,8 +46,8 @@ def exact_double(node: Cast, render: Render) -> str | None:
 
 
 def _printed(cast: Cast, skeleton: Scalar, leaves: Leaves) -> str:
-    if not _has_quotient(skeleton):
-        return leaves.exact(cast.with_operands([skeleton]))
+    if not divides(skeleton):
+        return _of_fixed(estimate_of(skeleton), leaves.exact(cast.with_operands([skeleton])))
     if isinstance(skeleton, Case):
         branches = [f"WHEN {leaves.exact(when)} THEN {_printed(cast, value, leaves)}" for when, value in skeleton.branches]
         return f"CASE {' '.join(branches)} ELSE {_printed(cast, skeleton.default, leaves)} END"
@@ -59,13 +59,18 @@ def _printed(cast: Cast, skeleton: Scalar, leaves: Leaves) -> str:
     return _of_linear(_linear(skeleton), leaves.exact(cast.with_operands([skeleton])))
 
 
-def _has_quotient(skeleton: Scalar) -> bool:
-    return QUOTIENT in map(call_of, terms_of(skeleton))
+def _of_fixed(number: Estimate, exact: str) -> str:
+    """Print the double of a skeleton without a quotient.  The division of exact doubles rounds once, and adding 0 drops the sign of -0."""
+    if number.scale is None or number.scale > _SCALE_MAX:
+        return exact
+    common = f"({number.units(number.scale)} + 0e0) / 1e{number.scale}"
+    is_needed = any_of([number.doubt, f"{number.value} IS NOT NULL"])
+    return f"CASE WHEN {number.has_units(number.scale)} THEN {common} WHEN {is_needed} THEN {exact} END"
 
 
 def _linear(skeleton: Scalar) -> _Linear:
     """Read a skeleton that has a quotient.  Raises UnfitError."""
-    places = [at for at, each in enumerate(skeleton.operands) if _has_quotient(each)]
+    places = [at for at, each in enumerate(skeleton.operands) if divides(each)]
     name = skeleton.name if isinstance(skeleton, Call) else None
     if name == "/" and not places:
         return _Linear(estimate_of(skeleton.operands[0]), estimate_of(skeleton.operands[1]))

@@ -7,7 +7,7 @@ join the same items, or if one side has a single row.
 from collections.abc import Sequence, Set
 from dataclasses import replace
 
-from dsdb.sql.duckdb.formulas.decisions import JoinComparison, has_quotients, uncast
+from dsdb.sql.duckdb.formulas.decisions import JoinComparison, is_worth_estimating, uncast
 from dsdb.sql.ir.relational import CteReference, Derived, Select
 from dsdb.sql.ir.rewriting import free_columns, rewritten
 from dsdb.sql.ir.scalars import And, Comparator, Comparison, Scalar, comparator_of, conjuncts_of
@@ -37,7 +37,7 @@ def with_join_comparisons(select: Select, taking: Select, single: Set[str]) -> S
     for condition, taken in pairs:
         left, right = sides(condition)
         is_linked = condition.operator is not Comparator.EQ and any(left | right <= group for group in linked)
-        is_cheap = any(own <= small and has_quotients(uncast(other)) for own, other in zip((right, left), taken.operands))
+        is_cheap = any(own <= small and is_worth_estimating(uncast(other)) for own, other in zip((right, left), taken.operands))
         if left and right and left.isdisjoint(right) and not is_linked and not is_cheap:
             marked[id(taken)] = JoinComparison(condition.operator, operands=condition.operands, type=condition.type)
 

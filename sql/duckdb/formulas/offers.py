@@ -22,7 +22,7 @@ from dsdb.sql.duckdb.formulas.candidates import with_candidate_extremes, with_la
 from dsdb.sql.duckdb.formulas.decisions import ROUNDINGS, uncast
 from dsdb.sql.duckdb.formulas.estimates import deferred, estimate_of
 from dsdb.sql.duckdb.formulas.join_keys import with_join_comparisons
-from dsdb.sql.duckdb.formulas.parts import UnfitError, divides, is_operation, leaf_for, skeleton_of, with_leaves
+from dsdb.sql.duckdb.formulas.parts import UnfitError, is_costly, is_operation, leaf_for, skeleton_of, with_fixed_summands, with_leaves
 from dsdb.sql.ir.properties import is_group_aggregate, is_grouped
 from dsdb.sql.ir.relational import (
     Block,
@@ -52,8 +52,13 @@ def with_late_quotients(query: Query, render: Render) -> Query:
     """Rewrite a query that is about to be printed.  It has no parameters, and its LIMIT and OFFSET are SQL already."""
     if NUMERIC not in {node.type for node in nodes_in(query)}:
         return query
+    query = transformed(query, lambda node: with_own_scalars(node, lambda value: rewritten(value, _with_fixed_summands)))
     offers = _Offers(query, render)
     return offers.without_unused(transformed(query, offers.visit))
+
+
+def _with_fixed_summands(node: Scalar) -> Scalar | None:
+    return node if isinstance(node, SubQuery) else with_fixed_summands(node)
 
 
 class _Offers:
@@ -92,7 +97,7 @@ class _Offers:
     def _offering(self, select: Select) -> Select:
         formulas, added = {} if is_grouped(select) else self._visible(select), dict[Scalar, str]()
         for name, value in select.outputs:
-            if self._outputs[name] == 1 and divides(formula := _written(value, formulas)):
+            if self._outputs[name] == 1 and is_costly(formula := _written(value, formulas)):
                 with suppress(UnfitError):
                     skeleton, leaves = deferred(formula)
                     names = {leaf: added.setdefault(each, next(self._names)) for leaf, each in leaves.items()}

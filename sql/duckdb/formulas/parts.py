@@ -17,7 +17,7 @@ from functools import partial
 import msgspec
 
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.functions.decimals import precision_and_scale, sum_aggregate_type
+from dsdb.sql.functions.decimals import decimal_of, precision_and_scale, sum_aggregate_type
 from dsdb.sql.ir.properties import is_harmless, is_volatile
 from dsdb.sql.ir.relational import ChangeScalar, SubQuery
 from dsdb.sql.ir.rewriting import rewritten
@@ -34,14 +34,19 @@ from dsdb.sql.ir.scalars import (
     call_by_key,
     call_of,
     case_of,
+    cast_of,
     constant,
+    decimal_type,
     negated,
     null_test,
+    type_of,
 )
 from dsdb.sql.types.sql_type import BIGINT, INT, NUMERIC, SMALLINT, SqlType
 
 NODES_MAX = 80
 """Size of a formula outside its aggregates.  It bounds the rounding errors of estimates, and the copies that they make."""
+SUMMED_PRECISION_MAX = 26
+"""Sums of values with up to so many digits fit DuckDB's DECIMAL."""
 QUOTIENT = "/(numeric,numeric)"
 _NULLIF = "nullif(any,any)"
 _OPERATIONS = frozenset(
@@ -127,9 +132,40 @@ def terms_of(formula: Scalar) -> list[Scalar]:
 
 
 def divides(formula: Scalar) -> bool:
-    """Tell whether a value is a formula with a quotient, and no skeleton."""
+    """Tell whether a formula has a quotient."""
+    return QUOTIENT in map(call_of, terms_of(formula))
+
+
+def is_costly(formula: Scalar) -> bool:
+    """Tell whether a value is a formula, and no skeleton, whose text costs more than its leaves: it divides, or its leaves are no texts."""
     terms = terms_of(formula) if formula.type == NUMERIC else []
-    return QUOTIENT in map(call_of, terms) and Leaf not in map(type, terms)
+    leaves = [each for each in terms if not is_operation(each) and not isinstance(each, Constant)]
+    return bool(leaves) and Leaf not in map(type, leaves) and (QUOTIENT in map(call_of, terms) or NUMERIC not in map(type_of, leaves))
+
+
+def with_fixed_summands(node: Scalar) -> Scalar | None:
+    """Return sum() or avg() of a CASE over numbers of one scale, if only a NULL has made it plain.  That is thirty times as fast."""
+    if not isinstance(node, AggregateCall) or call_of(node) not in ("sum(numeric)", "avg(numeric)") or node.operands[0].type != NUMERIC:
+        return None
+    if not isinstance(node.operands[0], Case) or (fixed := _with_fixed_scale(node.operands[0])) is None:
+        return None
+    changed = node.with_arguments([fixed])
+    return changed if node.name == "avg" else cast_of(changed.with_type(sum_aggregate_type([fixed.type], ())), NUMERIC)
+
+
+def _with_fixed_scale(node: Scalar) -> Scalar | None:
+    if isinstance(node, Constant) and node.type == NUMERIC and isinstance(node.value, Decimal):
+        node = constant(node.value, decimal_type(node.value))
+    if not isinstance(node, Case) or node.type != NUMERIC:
+        bare = node.operands[0] if isinstance(node, Cast) and node.type == NUMERIC else node
+        return bare if is_fixed_number(bare.type) else None
+    values = {each: _with_fixed_scale(each) for each in node.results if not (isinstance(each, Constant) and each.value is None)}
+    sizes = [precision_and_scale(each.type) for each in values.values() if each is not None]
+    if len(sizes) < len(values) or len({scale for _, scale in sizes}) != 1 or max(sizes)[0] > SUMMED_PRECISION_MAX:
+        return None
+    type_ = decimal_of(*max(sizes))
+    *results, default = [cast_of(values.get(each) or constant(None, type_), type_) for each in node.results]
+    return case_of(zip(node.conditions, results), default, type_)
 
 
 def outside_aggregates(*values: Scalar) -> list[Scalar]:

@@ -1,0 +1,135 @@
+"""DuckDB decides about averages and quotients without Python, except near ties and for the rows of the result.
+
+The digits themselves are compared with PostgreSQL in `tests.differential.near_ties`.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+from decimal import Decimal
+
+import pyarrow as pa
+import pytest
+import trio
+
+from dsdb.sql.duckdb.runtime import python_functions, scaled_columns
+from dsdb.sql.errors import DivisionByZeroError
+from dsdb.sql.execute.duckdb_queries import scaled_scans
+from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.functions.python_udfs import PythonUdf
+from dsdb.sql.plan.runs.scaled_decimals import with_scaled_columns
+from dsdb.sql.plan.runs.stages import gateway_sql
+from dsdb.sql.table.table_rows import Row, primary_key, rows_of
+from dsdb.sql.types.sql_type import INT, NUMERIC
+from tests.sql.select_session import FixedCatalog, SelectSession, table
+
+ROWS, GROUPS = 600, 200
+TABLE = table(9, "t", [("id", INT), ("g", INT), ("x", INT), ("d", decimal_of(9, 2)), ("n", NUMERIC)], ["id"])
+MEANS = "SELECT g, avg(x) AS a, sum(d) / sum(x) AS q FROM t GROUP BY g"
+
+
+def run(query: str, *, is_local: bool = True) -> tuple[list[Row], str]:
+    """Return the rows of a query over the table, and its SQL for one node."""
+
+    async def main() -> tuple[list[Row], str]:
+        async with SelectSession(has_all=is_local) as session:
+            session.catalog, txn = FixedCatalog(TABLE), session.store.begin()
+            for at in range(ROWS):
+                row = [at, at % GROUPS, at * at % 997 + 1, Decimal(at * 7919 % 10007).scaleb(-2), Decimal(at).scaleb(-(at % 3))]
+                txn.insert(primary_key(TABLE, row[:1]), rows_of(TABLE).value(row))
+            await txn.commit()
+            plan, rows = await session.result(query)
+            plan = plan.plain or plan
+            return rows, gateway_sql(plan, ()) if plan.gateway else ""
+
+    return trio.run(main)
+
+
+@pytest.fixture
+def python_rows(monkeypatch: pytest.MonkeyPatch) -> Counter[PythonUdf]:
+    """Count the rows with values that each Python function gets."""
+    counts, on_arrays = Counter[PythonUdf](), python_functions._on_arrays
+
+    def counted(function: PythonUdf, columns: Sequence[pa.ChunkedArray]) -> pa.Array:
+        counts[function] += len(columns[0]) - columns[0].null_count
+        return on_arrays(function, columns)
+
+    monkeypatch.setattr(python_functions, "_on_arrays", counted)
+    return counts
+
+
+@pytest.mark.parametrize(
+    ("query", "rows_max"),
+    [
+        ("SELECT count(*) FROM (SELECT x > 1.3 * avg(x) OVER (PARTITION BY g) + 0.001 AS is_high FROM t) m WHERE is_high", 0),
+        ("SELECT max(z) FROM (SELECT (x - avg(x) OVER w) / stddev(x) OVER w AS z FROM t WINDOW w AS (PARTITION BY g)) m", 0),
+        ("SELECT count(*) FROM (SELECT x, avg(x) OVER (PARTITION BY id) AS a FROM t) m WHERE x >= a", 0),
+        ("SELECT g FROM t GROUP BY g HAVING stddev(x) > 0.5 * avg(d)", 0),
+        ("SELECT round(100 * avg(d) / avg(x), 2), avg(x)::int FROM t GROUP BY g", 0),
+        ("SELECT g FROM t GROUP BY g HAVING sum(CASE WHEN x > 9 THEN d END) / sum(x) > 0.1", 0),
+        (f"SELECT count(*) FROM t JOIN ({MEANS}) m USING (g) WHERE CASE WHEN a > 0 THEN abs(x - a) / a END > 0.1001", 0),
+        (f"WITH m AS ({MEANS}) SELECT count(*) FROM m LEFT JOIN m n ON n.g = m.g + 1 WHERE coalesce(m.q / nullif(n.q, 0), 0) > 1.1", 0),
+        ("SELECT count(*) FROM t WHERE d < (SELECT 0.2 * avg(d) FROM t s WHERE s.g = t.g)", 0),
+        ("SELECT g, avg(x) FROM t GROUP BY g ORDER BY count(*), g LIMIT 5", 5),
+        ("SELECT g FROM t GROUP BY g ORDER BY count(*), avg(d) DESC LIMIT 5", 10),
+        (f"SELECT max(q) FROM ({MEANS}) m", 3),
+    ],
+)
+def test_python_gets_only_ties_and_results(query: str, rows_max: int, python_rows: Counter[PythonUdf]) -> None:
+    rows, _ = run(query)
+    assert rows
+    assert python_rows.total() <= rows_max
+
+
+def test_split_aggregates_are_estimated_too(python_rows: Counter[PythonUdf]) -> None:
+    query = "SELECT g FROM t GROUP BY g HAVING stddev(x) > 0.5 * avg(d) AND avg(x) > 500.1 ORDER BY g"
+    assert run(query, is_local=False)[0] == run(query)[0] != []
+    assert not python_rows.total()
+
+
+@pytest.mark.parametrize("order", ["g DESC", "g DESC, 2"])
+def test_a_row_beyond_the_limit_still_raises_its_error(order: str) -> None:
+    with pytest.raises(DivisionByZeroError):
+        run(f"SELECT g, avg(x) / g FROM t GROUP BY g ORDER BY {order} LIMIT 1")
+
+
+@pytest.mark.parametrize("condition", ["m.a = n.a", "m.a < n.a"])
+def test_a_comparison_that_joins_keeps_its_sides_apart(condition: str) -> None:
+    _, sql = run(f"WITH m AS ({MEANS}) SELECT count(*) FROM m JOIN m n ON {condition}")
+    assert sql.count("numeric_key(") == 2
+    assert "leaf_" not in sql
+
+
+def test_only_windows_over_whole_partitions_become_joins() -> None:
+    rows, sql = run("SELECT id, count(*) OVER (PARTITION BY nullif(g, 0)), max(id) OVER () FROM t ORDER BY id LIMIT 2")
+    assert rows == [(0, 3, ROWS - 1), (1, 3, ROWS - 1)]
+    assert " OVER " not in sql
+    assert " OVER " in run("SELECT count(*) OVER (PARTITION BY g ORDER BY id) FROM t")[1]
+
+
+def test_plain_columns_keep_their_scales_as_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
+    query = "SELECT g % 3, sum(n * 1.5), max(n), avg(n) FROM t WHERE id < 200 AND n > 2 GROUP BY 1 ORDER BY 1"
+    expected, found = run(query)[0], list[object]()
+    monkeypatch.setattr(scaled_scans, "SCALED_ROWS_MIN", 1)
+    monkeypatch.setattr(scaled_scans, "with_scaled_columns", lambda *given: found.append(given[1]) or with_scaled_columns(*given))
+    assert str(run(query)[0]) == str(expected)
+    assert len(found) == 1
+
+
+def test_the_numbers_of_an_array_are_read_once_and_within_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    read, part_of = list[int](), scaled_columns._part_of
+    monkeypatch.setattr(scaled_columns, "_part_of", lambda texts: read.append(len(texts)) or part_of(texts))
+    column = pa.chunked_array([["1.5", None], ["-20.25"]])
+
+    async def main(bytes_max: int) -> None:
+        cache = scaled_columns.ScaledColumns(bytes_max)
+        for _ in range(2):
+            found = await cache.of(column, is_kept=True)
+            assert found is not None
+            assert found.values.to_pylist() == [Decimal("1.50"), None, Decimal("-20.25")]
+        for texts in (["NaN"], ["1" * 16], ["100000000", "0.00000001"]):
+            assert await cache.of(pa.chunked_array([[text] for text in texts]), is_kept=False) is None
+
+    trio.run(main, 1 << 20)
+    assert read.count(2) == 1
+    trio.run(main, 0)
+    assert read.count(2) == 3
