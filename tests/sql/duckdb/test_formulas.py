@@ -133,3 +133,11 @@ def test_the_numbers_of_an_array_are_read_once_and_within_a_limit(monkeypatch: p
     assert read.count(2) == 1
     trio.run(main, 0)
     assert read.count(2) == 3
+
+
+def test_each_step_of_a_recursion_has_its_own_partitions_and_candidates() -> None:
+    start = "SELECT 0 AS k, x::bigint AS v FROM t WHERE id < 3"  # 1, 2, 5
+    rows, _ = run(f"WITH RECURSIVE r AS ({start} UNION ALL SELECT k + 1, (sum(v) OVER ())::bigint FROM r WHERE k < 2) SELECT max(v) FROM r")
+    assert rows == [(24,)]
+    step = "(SELECT k + 1, v + 1 FROM r WHERE k < 3 ORDER BY v / 3.0 DESC LIMIT 2)"
+    assert run(f"WITH RECURSIVE r AS ({start} UNION ALL {step}) SELECT count(*), max(v) FROM r")[0] == [(9, 8)]
