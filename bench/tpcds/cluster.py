@@ -140,6 +140,8 @@ class Cluster(ExitStack):
             self.run(f"ANALYZE {table}")
             (self._directory / f"{table}.loaded").touch()
             click.echo(f"  loaded {rows:,} rows of {table} in {time.monotonic() - begun:.1f} s", err=True)
+        for table in keys if 1 < len(self.nodes) < REPLICAS else ():
+            self.run(f"ALTER TABLE {table} SCATTER")  # a range with one replica does not move by itself
         if missing or len(self.nodes) > 1:
             self._wait_settled(LOADED_STILL_S if missing and len(self.nodes) > 1 else RESTARTED_STILL_S)
 

@@ -3,7 +3,8 @@
     weight of a store = replicas ÷ mean + BYTES_WEIGHT × bytes ÷ mean,    or    leases ÷ mean + LOAD_WEIGHT × load ÷ mean
 
 Invariants:
-- Each move lowers the sum of the squared weights by at least a margin.  So moves never go in a circle, and small differences cause none.
+- Each move either spreads the large ranges of an index more evenly, or keeps them as even and lowers the sum of the squared weights by
+  at least a margin.  So moves never go in a circle, and small differences cause none.
 - A group counts as all its ranges.  Only its head is moved here, and the others follow (`groups.alignment`).
 - A replica never moves closer to the others of its range, away from the leaseholder's store, or against a placement.
 - Only healthy ranges on reliable stores (`safety`) give up replicas.  The system range never moves for balance: every statement needs
@@ -20,12 +21,13 @@ Not here: the balance of processor time (`load`).  The ranges that it has placed
 """
 
 import heapq
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from dsdb.coordinator.plan_context import PlanContext, overlap, overlap_of
-from dsdb.coordinator.view import RangeView, StoreState, StoreView, is_joint, voters_of
+from dsdb.coordinator.view import RangeView, StoreState, StoreView, is_joint, large_index_of, voters_of
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 
 BYTES_WEIGHT = 0.3
@@ -34,6 +36,8 @@ LOAD_WEIGHT = 1.0
 """Weight of a store's requests relative to its number of leases."""
 TARGETS_MAX = 4
 """How many of the emptiest stores are tried as targets for a full one, and how many of those nearest to it."""
+SPREAD_GAP = 2
+"""The least difference between two stores' replicas of an index that a move makes smaller."""
 EXAMINED_MAX = 1000
 """How many ranges of a store are examined to find one to move."""
 SLICE = 256
@@ -53,6 +57,42 @@ def _scale(count: float, rest: float, rest_min: float, weight: float, stores: in
     if mean_rest < rest_min:
         return Scale(1 / mean_count, 0.0, part)
     return Scale(1 / mean_count, weight / mean_rest, part + rest_part)
+
+
+def spread_large_indexes(context: PlanContext) -> Iterator[None]:
+    """Plan moves that give each store its share of each large index, so that all nodes can scan it.  Yields between slices of work.
+
+    A range that splits keeps its stores, so a table that grows would otherwise stay on a few of them.
+    """
+    view = context.view
+    takers = [store for store in context.takers if store.is_reliable and store.store_id not in view.failed_adds]
+    for index, large in sorted(view.large.items()):
+        counts = _large_replicas(context, index)
+        gap = max(SPREAD_GAP, context.settings.replica_part * counts.total() / max(len(takers), 1))
+        for source in sorted(context.takers, key=lambda store: (-counts[store.store_id], store.store_id)):
+            free = [store for store in takers if store.store_id not in context.receiving]
+            targets = [(float(counts[store.store_id]), store) for store in free if counts[source.store_id] - counts[store.store_id] >= gap]
+            if not targets or not context.has_room:
+                break
+            alone = [range_id for range_id in large.range_ids & view.replicas_on[source.store_id] if range_id not in view.groups]
+            for _, target in _targets_for(source, sorted(targets, key=lambda pair: pair[0])):
+                yield
+                if (range_view := next(_movable(context, alone, source, target), None)) is not None:
+                    have, want = counts[source.store_id], counts[target.store_id]
+                    reason = f"balance: store {source.store_id} has {have} large ranges of an index, store {target.store_id} {want}"
+                    context.change(range_view, reason, add=(target,), remove=(source.store_id,))
+                    counts.update({source.store_id: -1, target.store_id: 1})
+                    break
+
+
+def _large_replicas(context: PlanContext, index: bytes) -> Counter[StoreId]:
+    """Count the replicas of an index's large ranges that each store has after all moves."""
+    large = context.view.large[index]
+    counts = large.replicas.copy()
+    for range_id in large.range_ids & context.busy:
+        counts.subtract([member.store_id for member in context.view.ranges[range_id].desc.replicas])
+        counts.update(context.stores_of(range_id))
+    return counts
 
 
 def balance_replicas(context: PlanContext) -> Iterator[None]:
@@ -100,23 +140,34 @@ def _targets_for(source: StoreView, targets: list[tuple[float, StoreView]]) -> l
 def _replica_for(context: PlanContext, source: StoreView, target: StoreView, difference: float, scale: Scale) -> RangeView | None:
     """Find a range whose replica may move from `source` to `target` and makes their weights more equal."""
     view = context.view
+    for range_view in _movable(context, view.replicas_on[source.store_id], source, target):
+        group = view.group_of(range_view.desc.range_id)
+        if difference < sum([scale.one + member.size_bytes * scale.unit for member in group]) + scale.margin:
+            continue
+        indexes = Counter(filter(None, map(large_index_of, group)))
+        spread = {index: _large_replicas(context, index) for index in indexes}
+        if all(counts[source.store_id] - counts[target.store_id] >= indexes[index] for index, counts in spread.items()):
+            return range_view
+    return None
+
+
+def _movable(context: PlanContext, range_ids: Iterable[RangeId], source: StoreView, target: StoreView) -> Iterator[RangeView]:
+    """Yield those of some ranges on `source` whose replica may move to `target`."""
+    view = context.view
     on_target = view.replicas_on[target.store_id]
     looked = 0
-    for range_id in sorted(view.replicas_on[source.store_id]):
+    for range_id in sorted(range_ids):
         if range_id in on_target or not context.moves_freely(range_id) or range_id in view.faulty or range_id == SYSTEM_RANGE:
             continue
         looked += 1
         if looked > EXAMINED_MAX:
-            return None
+            return
         range_view = view.ranges[range_id]
         is_free = range_view.leaseholder not in (None, source.store_id) and range_view.leaseholder not in context.sending
         if not is_free or range_view.is_changing or is_joint(range_view.desc):
             continue
-        if difference < sum([scale.one + member.size_bytes * scale.unit for member in view.group_of(range_id)]) + scale.margin:
-            continue
         if fits(context, range_view, source, target) and context.is_safe(range_view, add=(target,), remove=(source.store_id,)):
-            return range_view
-    return None
+            yield range_view
 
 
 def fits(context: PlanContext, range_view: RangeView, source: StoreView, target: StoreView) -> bool:

@@ -15,7 +15,7 @@ all stores, and the ranges of unbalanced ones.  So a plan for 100,000 unchanged 
 import heapq
 from collections.abc import Collection, Iterator, Sequence
 
-from dsdb.coordinator.balance import balance_leases, balance_replicas
+from dsdb.coordinator.balance import balance_leases, balance_replicas, spread_large_indexes
 from dsdb.coordinator.groups.alignment import align_groups
 from dsdb.coordinator.moves import Move
 from dsdb.coordinator.plan_context import PlanContext, Settings
@@ -60,6 +60,7 @@ def steps(
     if not context.moves and not view.targets and not any(move.range_id in view.groups for move in underway):
         yield
         context.ignore_pinned()
+        yield from spread_large_indexes(context)
         yield from balance_replicas(context)
         yield
         yield from balance_leases(context)

@@ -15,6 +15,7 @@ Not here: what is wrong with a range, and what to do about it (`repair`, `balanc
 """
 
 import enum
+from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -23,11 +24,15 @@ import msgspec
 from dsdb.coordinator.placement import Locality, Placements
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaKind
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
+from dsdb.storage.errors import KeyFormatError
+from dsdb.storage.keys import decode_index_prefix
 
 MACHINE = "machine"
 """The key of the locality tier that names a machine."""
 PROCESS = "process"
 """The key of the tier that numbers the processes of `dsdb start --processes`.  They share a disk, and start and stop together."""
+LARGE_BYTES = 16 << 20
+"""A range of this size has rows enough for a query to gain from another node."""
 FULL_PART = 0.9
 """A store whose replicas fill more of its capacity gets no further ones."""
 
@@ -149,6 +154,14 @@ class StoreTotals:
         """Of the ranges that the store leads, without the system range."""
 
 
+class LargeRanges:
+    """The large ranges of one index, and how many replicas of them each store has."""
+
+    def __init__(self) -> None:
+        self.range_ids: set[RangeId] = set()
+        self.replicas: Counter[StoreId] = Counter()
+
+
 class ClusterView:
     """All stores, ranges and placements."""
 
@@ -159,6 +172,8 @@ class ClusterView:
         self.totals: dict[StoreId, StoreTotals] = {}
         self.replicas_on: dict[StoreId, set[RangeId]] = {}
         self.leases_on: dict[StoreId, set[RangeId]] = {}
+        self.large: dict[bytes, LargeRanges] = {}
+        """By the prefix of their index."""
         self.unchecked: set[RangeId] = set()
         """Ranges that the next plan must check, because they, their stores or placements have changed."""
         self.load_before_move: dict[RangeId, tuple[float, float]] = {}
@@ -296,6 +311,12 @@ class ClusterView:
             totals.replicas += sign
             totals.bytes += sign * range_view.size_bytes
             (on.add if sign > 0 else on.discard)(range_id)
+        if (index := large_index_of(range_view)) is not None:
+            large = self.large.setdefault(index, LargeRanges())
+            (large.range_ids.add if sign > 0 else large.range_ids.discard)(range_id)
+            large.replicas.update({member.store_id: sign for member in range_view.desc.replicas})
+            if not large.range_ids:
+                del self.large[index]
         if range_view.leaseholder is not None and range_id != SYSTEM_RANGE:
             totals, _, led = self._rows_of(range_view.leaseholder)
             totals.leases += sign
@@ -309,6 +330,17 @@ class ClusterView:
             self.replicas_on[store_id] = set()
             self.leases_on[store_id] = set()
         return totals, self.replicas_on[store_id], self.leases_on[store_id]
+
+
+def large_index_of(range_view: RangeView) -> bytes | None:
+    """Return the prefix of the index within which a large range lies; None for any other range."""
+    if range_view.size_bytes < LARGE_BYTES:
+        return None
+    start = range_view.desc.start_key
+    try:
+        return start[: decode_index_prefix(start)[3]]
+    except KeyFormatError:
+        return None
 
 
 def voters_of(desc: RangeDescriptor) -> list[StoreId]:
