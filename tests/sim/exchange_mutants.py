@@ -12,7 +12,7 @@ from tests.sim import exchange_sim, node_mutants
 
 
 def lost_rows_count_as_none(patch: pytest.MonkeyPatch) -> None:
-    """A task goes on without the rows of a node that does not answer, so the result is short."""
+    """A task goes on without the rows of a node that has restarted or does not answer, so the result is short."""
     fetched = graph.TaskRunner._fetched
 
     async def without_errors(*arguments: Any) -> Any:
@@ -54,7 +54,7 @@ class ExchangeMutant(node_mutants.Mutant):
 
 
 MUTANTS = (
-    ExchangeMutant(lost_rows_count_as_none, ("resets",), seeds=30, queries=8, struck=30),
+    ExchangeMutant(lost_rows_count_as_none, ("crash",), seeds=30, queries=8, struck=30),
     ExchangeMutant(very_common_keys_meet_no_partners, ("resets",), seeds=30),
     ExchangeMutant(rows_are_released_too_early, ("resets",), seeds=5),
 )

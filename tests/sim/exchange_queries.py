@@ -119,6 +119,20 @@ BY_TYPE = (
     "SELECT id, e, count(*) OVER (PARTITION BY e) FROM {0} a",
 )
 """Each way in which an exchange brings equal values of e together."""
+SETTINGS = (
+    *("TimeZone = 'Asia/Kolkata'", "TimeZone = 'America/Lima'", "DateStyle = 'German'", "DateStyle = 'SQL, MDY'", "bytea_output = escape"),
+    *("IntervalStyle = iso_8601", "extra_float_digits = -3", "app.n = '1'", "app.n = '2'", f"ROLE {READER}"),
+)
+OF_SESSION = (
+    "SELECT (timestamptz '2020-01-01 00:00+00' + a.j * interval '5 hours')::date::text, count(*) FROM plain a JOIN parted b USING (k) "
+    "GROUP BY 1",
+    "SELECT b.e::text, (a.j * interval '1 day')::text, (a.j / 7.0::float8)::text, (date '2020-01-02' + a.id)::text, a.x::bytea::text "
+    "FROM plain a JOIN guarded b ON a.k = b.id",
+    "SELECT current_user, count(*) FROM plain a JOIN guarded b ON a.id::text = b.j || current_setting('app.n', true) OR a.id = b.k",
+    "SELECT count(*) FROM plain a JOIN parted b USING (id) JOIN copied c ON c.x = extract(epoch FROM now())::text",
+    "SELECT a.id, b.j * {0}.0 FROM plain a JOIN parted b USING (k) WHERE b.j < (SELECT max(j) FROM copied) ORDER BY 1, 2 LIMIT {0}",
+)
+"""Queries whose answers depend on SETTINGS, the time, a number in their text, or the rows of `copied`."""
 
 
 class Relation(NamedTuple):
@@ -153,7 +167,7 @@ class ExchangeTables:
         yield f"CREATE TABLE copied (id bigint, k bigint, j bigint, x text, e {self.key_type})"
         yield from ("CREATE INDEX ON plain (j)", "ALTER TABLE guarded ENABLE ROW LEVEL SECURITY")
         yield f"CREATE POLICY few ON guarded USING ({chance.choice(('id % 4 <> 1', 'j IN (SELECT k FROM plain) OR k = 1'))})"
-        yield f"GRANT SELECT ON plain, parted, guarded TO {READER}"
+        yield f"GRANT SELECT ON plain, parted, guarded, copied TO {READER}"
 
     def row(self, chance: random.Random, id_: int) -> str:
         """Return a row for VALUES."""

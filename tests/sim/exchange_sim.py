@@ -47,7 +47,7 @@ from tests.differential.planner_queries import PlannerQueries
 from tests.differential.queries import Query
 from tests.differential.schemas import Schemas
 from tests.sim import feature_search, node_sim
-from tests.sim.exchange_queries import READER, ExchangeQueries, ExchangeTables
+from tests.sim.exchange_queries import OF_SESSION, READER, SETTINGS, ExchangeQueries, ExchangeTables
 from tests.sim.node_clients import Model, all_rows
 from tests.sim.node_faults import MEMBERS, Faults
 from tests.sim.node_merges import MERGES
@@ -102,6 +102,8 @@ class ExchangeSimulation(Simulation):
         self.events = self.model.events
         self.tables = ExchangeTables(self.seed)
         self.schema_tables = Schemas(str(self.seed), rows_max=30).make()[:2]
+        self.distribute = ("auto", "always")[self.seed // 2 % 2]
+        """With `auto` every query counts as large, and nodes reuse their graphs."""
         self.past = ""
         """A timestamp before the last changes of the tables."""
         self.choices = random.Random()
@@ -164,6 +166,8 @@ class ExchangeSimulation(Simulation):
         wrap(NodeSpeeds, "weight", lambda _: lambda *_, **__: choices.choice((1.0, 1.0, 0.5, 0.125)))
         for module, name, value in (
             *[(graph, name, 6) for name in ("SCANNED_ROWS_MIN", "RECEIVED_ROWS_MIN")],
+            *[(strategy, name, -1) for name in ("LARGE_ROWS_MIN", "GATHERED_ROWS_MAX")],
+            (strategy, "GATHERED_SHARE_MAX", 1e9),
             (exchange, "SPREAD_RUN_ROWS", 1),
             (sizes, "KEY_SHARE_MAX", 1.0),
             (exchange_queries, "EQUAL_ROWS_MIN", 0.2),
@@ -267,7 +271,12 @@ class ExchangeSimulation(Simulation):
     def draw(self, number: int) -> Case:
         seed = f"{self.seed}.{number}"
         chance, queries = random.Random(f"case {seed}"), ExchangeQueries(seed, self.tables)
-        match chance.choice(("alone", "alone", "alone", "policy", "own writes", "own writes", "past", "copy", "planner", "planner")):
+        match chance.choice(("alone", "alone", "alone", "policy", "own writes", "own writes", "past", "copy", "planner", "session")):
+            case "session":
+                # A seed repeats one query, so that a node meets the graph that it has made for other values.
+                noted = f"INSERT INTO copied (j, x) VALUES ({chance.randrange(8)}, extract(epoch FROM now())::text)"
+                query = Query(OF_SESSION[self.seed % len(OF_SESSION)].format(chance.randint(3, 4)))
+                return Case(query, ("BEGIN", noted, *[f"SET {each}" for each in chance.sample(SETTINGS, 3)]))
             case "planner":
                 return Case(PlannerQueries(seed, {table.name: table.columns for table in self.schema_tables}).make(), may_fail=True)
             case "policy":
@@ -306,7 +315,7 @@ class ExchangeSimulation(Simulation):
 
     async def compare(self, number: int) -> tuple[Case, Outcome]:
         """Run a query without faults, with and without a graph.  Return it and its answer.  Raises Violation."""
-        case, host = self.draw(number), self.chance.choice(self.hosts)
+        case, host = self.draw(number), self.chance.choice([*self.hosts, *self.hosts[-1:] * len(self.hosts)])
         log.info("query %d at %s: %s", number, host.name, case)
         expected = await self.ask(host, case, "never")
         if expected.sqlstate:
@@ -315,7 +324,7 @@ class ExchangeSimulation(Simulation):
             return case, expected
         self.choose_sizes(str(number))
         self.failures, finished = [], self.events["graph: finished"]
-        found, about = await self.ask(host, case, "always"), f"query {number} (e is {self.tables.key_type}): {case}"
+        found, about = await self.ask(host, case, self.distribute), f"query {number} (e is {self.tables.key_type}): {case}"
         for kind, text, has_moved in self.failures:
             if not has_moved and not (case.may_fail and getattr(kind, "sqlstate", "").startswith(("21", "22"))):
                 raise Violation(f"a graph has failed without a cause: {kind.__name__}: {text}\n  {about}")
@@ -380,7 +389,7 @@ class ExchangeSimulation(Simulation):
             self.tasks[gateway.name][1:] = [trio.lowlevel.current_task()]
             own_directory = parts_of(gateway).duckdb.spill_directory
             with asking:
-                found = await self.ask(gateway, case, "always")
+                found = await self.ask(gateway, case, self.distribute)
                 self.events[f"under faults: {found.sqlstate or 'right answer'}"] += 1
                 is_excused = found.sqlstate in TRY_AGAIN or (found.sqlstate == DISK_FULL and self.full_directory == own_directory)
                 if not is_excused and (why := difference(expected, found, case.query.order)):
