@@ -31,7 +31,7 @@ THREAD_ROWS_MIN = 400_000
 """Rows that one thread filters, at least."""
 WHOLE_ROWS_MAX = 1_000_000
 """Most rows find a partner in a whole table, and the keys of a larger one take long to collect."""
-PASSING_SHARE_MAX = 0.4
+PASSING_SHARE_MAX = 0.3
 """If more rows pass a filter, copying them costs more than it saves."""
 CONDITIONS_SHARE = 0.5
 """The share of its rows that a table's own conditions are taken to leave, without an estimate.  It decides only the order of the tables."""

@@ -3,7 +3,7 @@
     keys 3, 260, …  ─ low bits ─▶  flags  0 0 0 1 1 0 …  ◀─ low bits ─  the column of the other table
 
 A flag costs about a fifth of a look-up in DuckDB's hash table.  Keys without gaps, such as the days of a month, need only two comparisons,
-which cost half as much again.
+which cost half of that.
 
 Invariants:
 - A row with one of the keys always passes.  Others may pass too, so the query must still join.
@@ -29,8 +29,6 @@ STEP_ROWS = 1 << 18
 """Rows that are filtered at a time.  Their places fit into the processor's cache."""
 COPIED_SHARE_MAX = 0.2
 """Up to this share of the rows, copying their values costs less than testing all rows with the next filter."""
-TAKEN_SHARE_MIN = 0.04
-"""From this share of the rows on, Arrow takes numbers by their places faster than it filters them."""
 BATCH_ROWS = 16_384
 """Rows of a batch of a filtered table.  Small batches slow DuckDB down, and its threads cannot share one."""
 
@@ -106,11 +104,10 @@ def _passing_rows(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> 
 
 
 def _chosen_rows(table: pa.Table, chosen: Flags) -> pa.Table:
-    count = np.count_nonzero(chosen)
-    if not count:
+    if not chosen.any():
         return table.slice(0, 0)
-    # To take rows, Arrow first joins the chunks of each column, which is cheap only for short values.
-    if count >= table.num_rows * TAKEN_SHARE_MIN and all(map(_is_short, table.schema.types)):
+    # Taking rows is faster than filtering them.  But Arrow first joins the chunks of each column, which is cheap only for short values.
+    if all(map(_is_short, table.schema.types)):
         return table.take(np.flatnonzero(chosen))
     return table.filter(pa.Array.from_buffers(pa.bool_(), len(chosen), [None, pa.py_buffer(np.packbits(chosen, bitorder="little"))]))
 
