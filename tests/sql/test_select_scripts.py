@@ -6,6 +6,7 @@ A script has blocks: lines of SQL (or of prose, after `#`), `---`, the expected 
 
 import os
 import pathlib
+import re
 from collections.abc import Sequence
 from typing import ClassVar
 
@@ -73,7 +74,8 @@ def test_script_as_graphs_of_stages(path: pathlib.Path, way: str, monkeypatch: p
             for block in text.strip("\n").split("\n\n"):
                 command = block.partition("\n---")[0]
                 if _sql(command)[0] and not _sql(command)[0].startswith("explain "):
-                    assert "\n".join([command, "---", *await _run(session, command)]) == block
+                    in_order = list if _is_ordered(_sql(command)[0]) else sorted
+                    assert in_order(await _run(session, command)) == in_order(block.partition("\n---\n")[2].split("\n")), command
             return session.runner.graphs
 
     monkeypatch.setattr(Sizes, "broadcast_cost", lambda *_: WAYS[way])
@@ -84,6 +86,12 @@ def test_script_as_graphs_of_stages(path: pathlib.Path, way: str, monkeypatch: p
     exchanging = [graph for graph in graphs if any(each.kind in kinds for stage in graph.stages for each in stage.exchanges)]
     assert graphs
     assert len(exchanging) >= EXCHANGING_MIN.get((path.stem, way), 0)
+
+
+def _is_ordered(sql: str) -> bool:
+    """Tell whether a query has an ORDER BY outside all parentheses."""
+    outer = re.sub(r"\([^()]*\)", "", sql)
+    return "order by" in sql.lower() if outer == sql else _is_ordered(outer)
 
 
 async def _replay(text: str, has_all: bool = False) -> str:
