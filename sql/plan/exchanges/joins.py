@@ -26,6 +26,9 @@ from dsdb.sql.plan.exchanges.builder import HotKeys, StageBuilder, is_hashed_by
 from dsdb.sql.plan.exchanges.clauses import PlannedSelect
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, ONE_NODE, Distribution, Place, Rows, equal_keys
 
+COMPUTED_KEY_VALUES = 50.0
+"""The distinct values that a computed join key is taken to have."""
+
 Pair = tuple[Scalar, Scalar]
 """Two equal values: one of the block's other operands, and one of an operand's own."""
 
@@ -140,9 +143,9 @@ class Joins:
                 cost += broadcast_cost
         if driver not in keys or len(keys) < 2:
             return []
-        # With few values, some nodes get nothing.
-        values = max(self._sizes.groups([key], operand.rows.size) for operand, key in keys.items())
-        return [_Choice(cost * (1 + self._sizes.nodes / values), driver, keys, frozenset(equal))]
+        # With few values, some nodes get nothing.  A computed key, such as a rank, often has few.
+        values = max([factor for key in keys.values() for factor in self._sizes.group_factors([key])], default=COMPUTED_KEY_VALUES)
+        return [_Choice(cost * (1 + self._sizes.nodes / max(values, 1.0)), driver, keys, frozenset(equal))]
 
     def _repartition_cost(self, rows: Rows, key: Scalar) -> float | None:
         if is_hashed_by(rows, [key]):

@@ -62,6 +62,7 @@ class Planner:
         self._sizes = builder.sizes
         self._joins = Joins(builder)
         self._clauses = Clauses(builder)
+        self._appended = _appended_results(tree)
         self._ctes: dict[str, Rows] = {}
         """The rows of the queries of WITH that are stages."""
         self._sub_queries: dict[SubQuery, Scalar] = {}
@@ -114,17 +115,27 @@ class Planner:
         size = sides[0].size + sides[1].size * (compound.operator is SetOperator.UNION)
         if not any(side.distribution.is_divided for side in sides):
             distribution = ONE_NODE
+        elif compound in self._appended:
+            sides, distribution = list(map(builder.gathered, sides)), ONE_NODE
         elif compound.operator is SetOperator.UNION and not compound.is_distinct:
             sides = list(map(builder.divided, sides))
         else:
             sides = list(map(self._without_duplicates, sides)) if compound.is_distinct else sides
             if any(map(builder.is_worth_repartition, sides)) and not any(map(builder.are_wide, sides)):
-                sides = [builder.hashed(side, list(map(self._sizes.column, side.columns))) for side in sides]
-                distribution = hashed_by(map(self._sizes.column, compound.columns))
+                places = self._key_places(max(sides, key=lambda side: side.size))
+                sides = [builder.hashed(side, [self._sizes.column(side.columns[at]) for at in places]) for side in sides]
+                distribution = hashed_by([self._sizes.column(compound.columns[at]) for at in places])
             else:
                 sides, distribution = list(map(builder.gathered, sides)), ONE_NODE
         left, right = map(builder.query_of, sides)
         return builder.derived(replace(compound, left=left, right=right, ctes=()), distribution, size)
+
+    def _key_places(self, rows: Rows) -> list[int]:
+        """Return the places of the columns by which to repartition whole rows: those by which they are so already, if any."""
+        columns = list(map(self._sizes.column, rows.columns))
+        if rows.distribution.is_divided and rows.distribution.keeps_together(columns):
+            return [next(at for at, each in enumerate(columns) if each in key) for key in rows.distribution.keys]
+        return list(map(columns.index, self._sizes.spreading_keys(columns, rows.size)))
 
     def _without_duplicates(self, rows: Rows) -> Rows:
         """Let each task drop its equal rows, if that probably spares sending many."""
@@ -295,6 +306,15 @@ class Planner:
         if isinstance(node, Query):
             return self._builder.query_of(self._builder.broadcast(self._all_of(node)))
         return self._builder.broadcast(self._item(node, node.columns if needed is None else needed)).item
+
+
+def _appended_results(query: Query) -> set[Compound]:
+    """Return each UNION ALL whose rows are the statement's.  Clients expect its left side first, and the gateway needs all rows anyway."""
+    if isinstance(query, Compound):
+        is_appended = query.operator is SetOperator.UNION and not query.is_distinct
+        return {query, *_appended_results(query.left), *_appended_results(query.right)} if is_appended else set()
+    is_passed = replace(query, ctes=()).is_plain and not (query.joins or query.where or is_grouped(query) or window_calls(*query.values))
+    return _appended_results(query.first.query) if is_passed and isinstance(query.first, Derived) else set()
 
 
 def _may_stop_early(tree: Query) -> bool:

@@ -51,7 +51,25 @@ EFFECTS = [
         "SELECT id FROM (SELECT id, stars % 2 AS n FROM posts) p ORDER BY CASE WHEN id > 3 THEN n END, id",
         "THEN (posts.stars % 2)",
     ),
-    ("inline_common_tables", "rows", "WITH w AS (SELECT * FROM posts) SELECT stars FROM w WHERE id = 3", "Index Cond: (id = 3)"),
+    (
+        "inline_common_tables",
+        "rows",
+        "WITH w AS (SELECT * FROM posts) SELECT stars FROM users u JOIN w ON w.author = u.id WHERE u.name = 'u3'",
+        "using posts_author_idx",
+    ),
+    (
+        "filter_common_tables",
+        "rows",
+        "WITH w AS (SELECT author, count(*) AS n FROM posts GROUP BY author) "
+        "SELECT a.n, b.n FROM w a, w b WHERE a.author = 2 AND b.author = 2 + 1 AND a.n > 0",
+        "using posts_author_idx",
+    ),
+    (
+        "filter_common_tables",
+        "engine",
+        "WITH w AS (SELECT * FROM posts) SELECT a.stars FROM w a LEFT JOIN users u ON u.id = a.author, w b WHERE a.id = 3 AND b.id = 5",
+        "keys: (3); (5)",
+    ),
     (
         "merge_sub_queries",
         "rows",
