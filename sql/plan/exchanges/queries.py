@@ -132,7 +132,7 @@ class Planner:
 
     def _key_places(self, rows: Rows) -> list[int]:
         """Return the places of the columns by which to repartition whole rows: those by which they are so already, if any."""
-        columns = list(map(self._sizes.column, rows.columns))
+        columns: list[Scalar] = list(map(self._sizes.column, rows.columns))
         if rows.distribution.is_divided and rows.distribution.keeps_together(columns):
             return [next(at for at, each in enumerate(columns) if each in key) for key in rows.distribution.keys]
         return list(map(columns.index, self._sizes.spreading_keys(columns, rows.size)))
