@@ -193,6 +193,9 @@ class ExchangeQueries:
         if chance.random() < 0.3:
             text = chance.choice((*_VOLATILE, *_RARE, *BY_TYPE)).format(rows)
             return Query(f"{self._head()}SELECT * FROM ({text}) v" if self._withs else text)
+        if chance.random() < 0.04:
+            # Clients expect the sides of UNION ALL one after the other.
+            return Query(f"{self._head()}SELECT 2, id FROM {rows} a UNION ALL SELECT 1, j FROM plain UNION ALL SELECT 3, 0", (0,))
         if chance.random() < 0.2:
             key, aggregates = chance.choice(("k", "j", "x", "id % 3")), ", ".join(self._aggregate() for _ in range(chance.randint(1, 3)))
             grouped = f"{key}, {aggregates} FROM {rows} a GROUP BY 1" if chance.random() < 0.6 else f"{aggregates} FROM {rows} a"
