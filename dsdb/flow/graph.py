@@ -442,10 +442,13 @@ async def _run_all(tasks: Sequence[Callable[[], Awaitable[None]]]) -> None:
             failures.append(error)
             nursery.cancel_scope.cancel()
 
-    async with trio.open_nursery() as nursery:
-        for task in tasks:
-            nursery.start_soon(run, task)
-    for later in failures[1:]:
-        clear_frames(later)
-    if failures:
-        raise failures[0]
+    try:
+        async with trio.open_nursery() as nursery:
+            for task in tasks:
+                nursery.start_soon(run, task)
+        if failures:
+            raise failures.pop(0)
+    finally:
+        # Also after a cancellation: the frames of these errors have the rows of their tasks.
+        for unraised in failures:
+            clear_frames(unraised)
