@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Query, ValuesList
 from dsdb.sql.ir.rewriting import column_names, columns_in, relations_in
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_of
+from dsdb.sql.plan.duckdb_plans.inner_keys import inner_key_edges
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import WIDTH_DEFAULT, LeafEstimate
 from dsdb.sql.plan.exchanges.distribution import Rows
@@ -63,7 +64,7 @@ class Sizes:
         self.key_sources: dict[str, list[KeyEdge]] = defaultdict(list)
         """The edges by which they do so, by their target.  They form no cycle."""
         self._note_columns(plan, tree)
-        self._transfer_keys(plan.edges)
+        self._transfer_keys(list(dict.fromkeys([*plan.edges, *inner_key_edges(tree, known)])))
 
     def _note_columns(self, plan: SelectPlan, tree: Query) -> None:
         for leaf in plan.leaves:
