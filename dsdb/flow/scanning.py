@@ -377,7 +377,8 @@ def input_table(parts: Sequence[pa.RecordBatch | pa.Table], scan: TableScan) -> 
         arrays = [array for each in found for array in (each.chunks if isinstance(each, pa.ChunkedArray) else (each,))]
         if len({each.type for each in found}) > 1:
             arrays = [_plain(array) for array in arrays]
-        columns.append(pa.chunked_array(arrays))
+        # Tables whose rows were all filtered out have no chunks.
+        columns.append(pa.chunked_array(arrays or [_plain(pa.nulls(0, found[0].type))]))
     return pa.Table.from_arrays(columns, names)
 
 
