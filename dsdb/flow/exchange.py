@@ -12,6 +12,7 @@ Invariants:
 - Rows are dropped when their gateway releases them, and soon after it has stopped running their query or answering.
 """
 
+from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from typing import NamedTuple, TypeAlias
@@ -29,7 +30,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import DiskFullError, SqlError
 from dsdb.sql.ports.stage_graph import ALL_BUCKETS, ANY_BUCKET, BUCKETED, BUCKETS
 from dsdb.sql.resources.memory_budget import tied
 from dsdb.storage.batch_sizes import cut_all
@@ -41,6 +42,8 @@ CHECK_S = 5.0
 """Interval at which a node asks gateways whether they still need its rows."""
 JOINED_ROWS, JOINED_BYTES, JOINED_BATCHES = 49_152, 1 << 20, 16
 """Small batches are joined until they reach one of these."""
+RELEASED_EARLY_MAX = 256
+"""Releases that a node remembers for tasks that still run.  The rows of older ones wait for the next check."""
 SPREAD_RUN_ROWS = 64
 """So many successive rows that any task may get go to the same one."""
 _SPREAD_STEP = 2_531
@@ -118,18 +121,22 @@ class KeptRows:
     def __init__(self, duckdb: DuckdbRunner) -> None:
         self._duckdb = duckdb
         self._kept: dict[tuple[QueryId, str], _Kept] = {}
+        self._released_early: deque[tuple[QueryId, str]] = deque(maxlen=RELEASED_EARLY_MAX)
+        """Stages whose release came before their rows: it can overtake the cancellation of their task."""
 
     def __len__(self) -> int:
         return len(self._kept)
 
     def keep(self, query: QueryId, stage: str, table: pa.Table) -> None:
         """Keep the rows of a stage."""
-        self._kept[query, stage] = _Kept(table)
+        if (query, stage) not in self._released_early:
+            self._kept[query, stage] = _Kept(table)
 
     def release(self, request: Release) -> None:
         """Drop the rows of some stages, if they are here."""
         for stage in request.stages:
-            self._kept.pop((request.query, stage), None)
+            if self._kept.pop((request.query, stage), None) is None:
+                self._released_early.append((request.query, stage))
 
     def table(self, request: FetchRequest) -> pa.Table:
         """Return all rows of a stage, under the reader's names.  Raises KvError."""
@@ -167,6 +174,9 @@ class KeptRows:
             async with aclosing(self.batches(request)) as batches:
                 async for batch in batches:
                     yield encode_rows(batch)
+        except DiskFullError as error:
+            # The reader would take it for an error of its own disk.
+            raise KvError(Unavailable(error.message)) from error
         except SqlError as error:
             raise FragmentError(error) from error
 

@@ -94,6 +94,8 @@ def test_released_rows_give_an_error_and_not_an_empty_part(duckdb: DuckdbRunner)
     for stage in ("s1", "s2"):
         kept.keep(QUERY, stage, table_of([1]))
     kept.release(Release(QUERY, ("s1", "s3")))
+    kept.keep(QUERY, "s3", table_of([1]))
+    assert len(kept) == 1
     assert kept.table(FetchRequest(QUERY, "s2", COLUMNS, None)).to_pylist() == [{"key": 1, "place": 0}]
     with pytest.raises(KvError) as gone:
         trio.run(anext, kept.serve(FetchRequest(QUERY, "s1", COLUMNS, None)))
