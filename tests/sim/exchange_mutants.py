@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -42,6 +43,17 @@ def rows_are_released_too_early(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(exchange.KeptRows, "table", find_once)
 
 
+def reads_of_graphs_are_not_noted(patch: pytest.MonkeyPatch) -> None:
+    """A serializable transaction commits although rows that its graph has read have changed."""
+    run = graph.GraphRunner.run
+
+    async def run_unnoted(runner: graph.GraphRunner, planned: Any, workers: Any, given: Any, txn: Any, *rest: Any) -> Any:
+        with mock.patch.object(type(txn), "note_read", return_value=None):
+            return await run(runner, planned, workers, given, txn, *rest)
+
+    patch.setattr(graph.GraphRunner, "run", run_unnoted)
+
+
 @dataclass(frozen=True)
 class ExchangeMutant(node_mutants.Mutant):
     """A fault that the queries of `exchange_sim` show."""
@@ -57,4 +69,5 @@ MUTANTS = (
     ExchangeMutant(lost_rows_count_as_none, ("crash",), seeds=30, queries=8, struck=30),
     ExchangeMutant(very_common_keys_meet_no_partners, ("resets",), seeds=30),
     ExchangeMutant(rows_are_released_too_early, ("resets",), seeds=5),
+    ExchangeMutant(reads_of_graphs_are_not_noted, ("resets",), seeds=5, queries=0),
 )

@@ -67,7 +67,7 @@ _KEYS = (
 _GROUPED = ("k", "j", "x", "e", "id", "id % 5", "lower(x)", "k + j", "k::float8", "j > 2")
 _VOLATILE = (
     "WITH w AS (SELECT id, random() AS r FROM plain) SELECT count(*), count(*) FILTER (WHERE a.r <> b.r) FROM w a JOIN w b USING (id)",
-    "WITH w AS (SELECT id FROM {0} a WHERE random() < 0.5) SELECT (SELECT count(*) FROM w) - (SELECT count(id) FROM w)",
+    "WITH w AS (SELECT id FROM {0} a WHERE random() < 0.5) SELECT (SELECT count(id) FROM w) - (SELECT count(id + 1) FROM w)",
     "WITH w AS (SELECT id FROM {0} a LIMIT 3) SELECT id FROM w EXCEPT ALL SELECT id FROM w",
     "SELECT count(DISTINCT (SELECT random())) FROM {0} a",
     "SELECT count(DISTINCT r) FROM {0} a, (SELECT random() AS r) b",

@@ -7,7 +7,7 @@ A query may follow writes of its own transaction, read the past, or be the sourc
 
 Invariants:
 - A graph gives the answer of `distribute = never`, or under a fault an error that says to try again.  Of full disks, only
-  the gateway's may fail it.
+  the gateway's may fail it.  Gathering, which follows graphs that broke off, needs the disks of the leaseholders too.
 - Without a fault a graph breaks off only because a range has moved, and fails only for a value that can fail.  The query would hide
   both, as it then gathers its tables.
 - The reads of a graph count in a serializable transaction.
@@ -67,6 +67,8 @@ HELD_S, MERGING_S = 12.0, 1.0
 RELEASED_S = 0.5
 ORPHANS_S = 2 * exchange.CHECK_S + 5
 TRY_AGAIN = ("40001", "40003", "57P03")
+MOVING = ("has left the nodes", "has not applied")
+"""Parts of the errors for a replica that has gone, and for a new one that still lags."""
 DISK_FULL = "53100"
 ACCOUNTS, BALANCE = 24, 100
 BANK = (
@@ -193,7 +195,7 @@ class ExchangeSimulation(Simulation):
                 except (ExchangeBrokenError, SqlError) as error:
                     cause = error.__cause__
                     has_moved = isinstance(cause, KvError) and isinstance(cause.detail, NotLeaseholder | RangeKeyMismatch | RangeNotFound)
-                    self.failures.append((type(error), str(error), has_moved or "has left the nodes" in str(error)))
+                    self.failures.append((type(error), str(error), has_moved or any(each in str(error) for each in MOVING)))
                     self.events[f"graph: {type(error).__name__}"] += 1
                     raise
                 self.events["graph: finished"] += 1
@@ -391,7 +393,9 @@ class ExchangeSimulation(Simulation):
             with asking:
                 found = await self.ask(gateway, case, self.distribute)
                 self.events[f"under faults: {found.sqlstate or 'right answer'}"] += 1
-                is_excused = found.sqlstate in TRY_AGAIN or (found.sqlstate == DISK_FULL and self.full_directory == own_directory)
+                has_gathered = bool(self.failures) and all(failed is ExchangeBrokenError for failed, _, _ in self.failures)
+                may_lack_room = kind == FULL_DISK and (self.full_directory == own_directory or has_gathered)
+                is_excused = found.sqlstate in TRY_AGAIN or (found.sqlstate == DISK_FULL and may_lack_room)
                 if not is_excused and (why := difference(expected, found, case.query.order)):
                     raise Violation(f"a graph gives another answer: {why}\n  {about}")
             is_due.set()
@@ -403,7 +407,7 @@ class ExchangeSimulation(Simulation):
 
         if kind in (CANCEL, FULL_DISK):
             await self.check_nothing_is_kept(ORPHANS_S, "a fault")
-        self.on_step = on_step
+        self.on_step, self.failures = on_step, []
         self.choose_sizes(str(chance.random()))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(die_with_gateway, gateway.died)
