@@ -294,5 +294,5 @@ CREATE VIEW
 SELECT *, replace(pg_get_viewdef('found', true), E'\n', '') FROM found;
 ---
 one | two | three | lexeme | replace
-!'a' & 'b' | f | NULL | dog |  SELECT (!! ('''a'''::tsquery)) && '''b'''::tsquery AS one,    posts.words @@ '''cat'''::tsquery AS two,    '{}'::jsonb @@ '$.a'::jsonpath AS three,    (unnest(posts.words)).lexeme AS lexeme   FROM posts  WHERE posts.id = 3;
+!'a' & 'b' | f | NULL | dog |  SELECT (!! '''a'''::tsquery) && '''b'''::tsquery AS one,    posts.words @@ '''cat'''::tsquery AS two,    '{}'::jsonb @@ '$.a'::jsonpath AS three,    (unnest(posts.words)).lexeme AS lexeme   FROM posts  WHERE posts.id = 3;
 SELECT 1
