@@ -76,7 +76,7 @@ class ExplainPlan:
     def __init__(self, inner: Plan, options: ExplainOptions, text: str, unbound: int) -> None:
         if options.analyze and not isinstance(inner, QueryPlan):
             raise FeatureNotSupportedError(
-                "EXPLAIN ANALYZE is supported of queries and writes of rows only", hint="EXPLAIN shows the plan without running it."
+                "EXPLAIN ANALYZE is supported of queries and writes of rows only", hint="Of CREATE TABLE AS, explain the query alone."
             )
         self._inner = inner
         self._options = options

@@ -251,7 +251,7 @@ SETTINGS: Mapping[str, Setting] = {
     "dialect": Setting("postgresql", "duckdb: read the client's queries as DuckDB does.", "enum", words=("postgresql", "duckdb")),
     "distribute": Setting(
         "auto",
-        "always or never: run queries in DuckDB as stages on all nodes, whatever their size.",
+        "always: DuckDB runs joins, groups and sorts as stages on several nodes, however small. never: without stages.",
         "enum",
         words=("auto", "always", "never"),
     ),

@@ -308,4 +308,4 @@ EXPLAIN
 EXPLAIN ANALYZE SHOW TABLES;
 ---
 0A000 EXPLAIN ANALYZE is supported of queries and writes of rows only
-hint: EXPLAIN shows the plan without running it.
+hint: Of CREATE TABLE AS, explain the query alone.
