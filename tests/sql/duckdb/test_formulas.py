@@ -135,6 +135,20 @@ def test_the_numbers_of_an_array_are_read_once_and_within_a_limit(monkeypatch: p
     assert read.count(2) == 3
 
 
+def test_an_array_of_nulls_has_no_bytes_and_is_cached_too() -> None:
+    column = pa.chunked_array([pa.array([None, None], pa.string()), pa.array(["1.5"])])
+    found = trio.run(lambda: scaled_columns.ScaledColumns(1 << 20).of(column, is_kept=True))
+    assert found is not None
+    assert found.values.to_pylist() == [None, None, Decimal("1.5")]
+
+
+def test_the_empty_text_of_a_dictionary_is_no_number() -> None:
+    column = pa.chunked_array([pa.DictionaryArray.from_arrays([1, None], ["", "1.5"])])
+    found = trio.run(lambda: scaled_columns.ScaledColumns(1 << 20).of(column, is_kept=True))
+    assert found is not None
+    assert found.values.to_pylist() == [Decimal("1.5"), None]
+
+
 def test_each_step_of_a_recursion_has_its_own_partitions_and_candidates() -> None:
     start = "SELECT 0 AS k, x::bigint AS v FROM t WHERE id < 3"  # 1, 2, 5
     rows, _ = run(f"WITH RECURSIVE r AS ({start} UNION ALL SELECT k + 1, (sum(v) OVER ())::bigint FROM r WHERE k < 2) SELECT max(v) FROM r")
