@@ -26,6 +26,8 @@ JOBS = """SELECT cron.schedule_in_database(name, schedule, format('CALL mark(%L)
     FROM (VALUES ('once', to_char(now() + INTERVAL '1 minute', 'MI HH24 * * *')), ('often', '1 second')) AS jobs (name, schedule)"""
 FAULT_S = 30
 """Long enough for another node to adopt the jobs and get their locks."""
+PAUSE_DELAYS_S = (1.0, 2.0, 3.0, 5.0)
+"""Runs overlap only if the paused one has a mark left, and writes it between two marks of its successor.  So several moments are tried."""
 
 
 async def disturb(hosts: Hosts, fault: str, victim: Host, others: list[Host]) -> None:
@@ -95,7 +97,8 @@ async def nothing(*_: object) -> None:
 def test_the_invariants_hold(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
     if fault == "pause":
         ignore_lost_claims(monkeypatch)
-    assert violations(fault) == []
+    for delay_s in PAUSE_DELAYS_S if fault == "pause" else (1.0,):
+        assert violations(fault, delay_s=delay_s) == []
 
 
 def ignore_lost_claims(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -113,7 +116,7 @@ def test_planted_bugs_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
     ignore_lost_claims(monkeypatch)
     monkeypatch.setattr(_Run, "_lock", nothing)
     monkeypatch.setattr(_Run, "_next_time", lambda run, stored: {} if stored.node_id == 1 else next_time(run, stored))
-    assert {"at most once", "no overlap"} <= set(violations("pause"))
+    assert any({"at most once", "no overlap"} <= set(violations("pause", delay_s=delay_s)) for delay_s in PAUSE_DELAYS_S)
 
 
 def test_a_job_for_the_start_runs_once_after_each_restart() -> None:

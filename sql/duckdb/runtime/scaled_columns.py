@@ -72,7 +72,7 @@ class ScaledColumns:
 
 
 def _identity(texts: pa.Array) -> Hashable:
-    own = (texts.offset, len(texts), *[buffer and buffer.address for buffer in texts.buffers()])
+    own = (texts.offset, len(texts), *[None if buffer is None else buffer.address for buffer in texts.buffers()])
     return (own, _identity(texts.dictionary)) if pa.types.is_dictionary(texts.type) else own
 
 
@@ -88,7 +88,8 @@ def _parts_of(chunks: list[pa.Array]) -> list[_Part | None]:
 
 def _part_of(texts: pa.Array) -> _Part | None:
     if pa.types.is_dictionary(texts.type):
-        found = _part_of(texts.dictionary)
+        # A block's dictionary has an empty text in the place of its NULLs.
+        found = _part_of(pc.if_else(pc.equal(texts.dictionary, ""), None, texts.dictionary))
         scales = None if found is None or found.scales is None else found.scales.take(texts.indices)
         return found and found._replace(units=found.units.take(texts.indices), scales=scales)
     lengths = pc.binary_length(texts)
