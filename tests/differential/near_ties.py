@@ -37,7 +37,7 @@ _LARGE = [10**15, 10**15 + 1, 2**53, 2**53 + 1, 3 * 10**17, 3 * 10**17 + 1, -(10
 _ODD = ["NaN", "Infinity", "-Infinity", "1e60", "1e-60", "1e400", "1e-400"]
 _THIRDS = ["0.3333333333333333", "0.33333333333333333333", "0.66666666666666666667", "1.3333333333333333", "1.33333333333333333333"]
 CONSTANTS = ["0", "1", "2", "3", "7", "100", "0.5", "1.5", "0.1", "0.25", "1.3", "0.001", "(-1)", "10000", *_THIRDS]
-_OPERATORS = ["<", "<=", "=", "<>", ">=", ">"]
+OPERATORS = ["<", "<=", "=", "<>", ">=", ">"]
 
 
 def draw_rows(chance: Random) -> list[Texts]:
@@ -108,8 +108,8 @@ class Generator:
         one = self.formula(terms)
         other = self._one(self.formula(terms, 1), self._one(*terms), self._one(*CONSTANTS), f"{one} / 3.0 * 3")
         return self._one(
-            *[f"{one} {self._one(*_OPERATORS)} {other}"] * 6,
-            f"{one} {self._one(*_OPERATORS)} {self._one(*CONSTANTS)}::float8",
+            *[f"{one} {self._one(*OPERATORS)} {other}"] * 6,
+            f"{one} {self._one(*OPERATORS)} {self._one(*CONSTANTS)}::float8",
             f"{one} IS NULL",
         )
 
@@ -141,6 +141,8 @@ class Generator:
         outer, nested = ["p", "q"], f"(SELECT {self.formula(self.aggregates(), 1)} FROM t AS s WHERE s.g = t.g + 1)"
         extreme = f"trim_scale({self._one('min', 'max')}(({self.formula(outer)})::numeric))"
         plain = self._one("n", "n", f"n * {self.column()}", f"abs({self.column()} - n) * 0.50", "-n * n")
+        factor, own = self._one("1", "1", self.column(), *CONSTANTS[:4], self._one(*CONSTANTS)), self.column()
+        centred = f"({own} - {factor} * avg({self._one(own, self.column())}) OVER (PARTITION BY g))::float8"
         return self._one(
             f"SELECT id, {self.value(rows)} FROM t ORDER BY id",
             f"SELECT id FROM t WHERE {self.condition(rows)} ORDER BY id",
@@ -150,12 +152,14 @@ class Generator:
             f"SELECT g, {self.formula(groups)} FROM t GROUP BY g ORDER BY {before}{self.order(self.formula(groups))}, g {self.limit()}",
             f"SELECT g, {self.formula(groups)} FROM t GROUP BY g ORDER BY count(*), g {self.limit()}",
             f"SELECT id, {self.value(windows)} FROM t ORDER BY id",
+            f"SELECT id, float8send({centred}), float8send({self.formula(windows, 1)}::float8) FROM t ORDER BY id",
+            f"SELECT g, float8send(max(({factor} * p - i)::float8)) FROM t LEFT JOIN ({safe}) m ON k = g GROUP BY g ORDER BY g",
             f"SELECT id, {self.value([nested, nested, 'i'])} FROM t ORDER BY id",
             f"SELECT k, p, q, {self.value(outer)} FROM ({inner}) m ORDER BY k",
             f"SELECT k, {self.value(outer)} FROM (SELECT k, {self.formula(outer, 1)} AS p, q FROM ({safe}) m) m ORDER BY k",
             f"SELECT k, q FROM ({safe}) m ORDER BY {self.order(self.formula(outer))}, k {self.limit()}",
             f"SELECT id, {self.value([*outer, 'i'])} FROM t {self._one('', 'LEFT', 'FULL')} JOIN ({safe}) m ON k = g ORDER BY id",
-            f"SELECT count(*), sum(id * k) FROM t JOIN ({safe}) m ON {self._one('p', 'q', '3 * p')} {self._one(*_OPERATORS)} i",
+            f"SELECT count(*), sum(id * k) FROM t JOIN ({safe}) m ON {self._one('p', 'q', '3 * p')} {self._one(*OPERATORS)} i",
             f"WITH m AS ({safe}) SELECT m.k, {self.value(['m.p', 'n.p', 'n.q'])} FROM m LEFT JOIN m n ON n.k = m.k + 1 ORDER BY 1",
             f"WITH m AS ({safe}) SELECT * FROM m WHERE p > (SELECT avg(p) FROM m) UNION ALL SELECT * FROM m WHERE q < 1 ORDER BY 1",
             f"SELECT k % 4, {extreme}, sum(p), avg(q) FROM ({safe}) m GROUP BY {self._one('k % 4', 'ROLLUP (k % 4)')} ORDER BY 1",
@@ -169,7 +173,7 @@ class Generator:
         spread = f"{self._one('stddev', 'variance', 'var_pop', 'stddev_pop')}({self._one(*'ijbd', 'i * 1000', 'j * 70000::int8')})"
         return self._one(
             f"SELECT g % {self._one('1', '3', '99')} AS k, float8send({spread}) FROM t GROUP BY k ORDER BY k",
-            f"SELECT g, {spread} {self._one(*_OPERATORS)} {self.formula(self.aggregates(), 1)} FROM t GROUP BY g ORDER BY g",
+            f"SELECT g, {spread} {self._one(*OPERATORS)} {self.formula(self.aggregates(), 1)} FROM t GROUP BY g ORDER BY g",
             f"SELECT id, float8send((i - avg(i) OVER w) / nullif({spread} OVER w, 0)) FROM t WINDOW w AS (PARTITION BY g) ORDER BY id",
         )
 
@@ -193,7 +197,7 @@ def differences(postgres: str, node: str, seed: int, count: int) -> Iterator[str
                 given += [(query, found, "with scaled columns") for query, found in trio.run(_in_process, rows, of_plain, True)]
             for query, found, where in given:
                 if found != expected[query]:
-                    yield f"{query}\n    {where}: {_first_difference(found, expected[query])}"
+                    yield f"{query}\n    {where}: {first_difference(found, expected[query])}"
 
 
 def _load(connection: psycopg.Connection, rows: Sequence[Texts]) -> None:
@@ -224,7 +228,8 @@ async def _in_process(rows: Sequence[Texts], queries: Sequence[str], is_local: b
     return answers
 
 
-def _first_difference(given: object, expected: object) -> str:
+def first_difference(given: object, expected: object) -> str:
+    """Describe the first row in which two answers differ."""
     if isinstance(given, list) and isinstance(expected, list) and len(given) == len(expected):
         given, expected = next(pair for pair in zip(given, expected) if pair[0] != pair[1])
     return f"gives {str(given)[:200]}, expected {str(expected)[:200]}"
