@@ -38,7 +38,7 @@ from dsdb.sql.duckdb.formulas.decisions import (
     estimated_null_test,
     estimated_rounding,
 )
-from dsdb.sql.duckdb.formulas.doubles import exact_double
+from dsdb.sql.duckdb.formulas.doubles import SplitDouble, SplitQuotient, exact_double
 from dsdb.sql.duckdb.formulas.parts import Leaf
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
@@ -706,7 +706,7 @@ _RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {
     Constant: _render_constant,
     **dict.fromkeys((ColumnRef, CellValue, LetValue), lambda node: node.name),
     **dict.fromkeys((DuckdbText, Leaf), lambda node: node.text),
-    Fields: lambda node: node.printed(render),
+    **dict.fromkeys((Fields, SplitDouble, SplitQuotient), lambda node: node.printed(render)),
     Call: _render_call,
     Parameter: _render_parameter,
     And: lambda node: duckdb_connector(node, render),

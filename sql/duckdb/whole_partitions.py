@@ -18,7 +18,8 @@ from dsdb.sql.functions.aggregates.statistics import SPREADS
 from dsdb.sql.ir.properties import has_unseen_spellings, has_volatile, is_grouped, is_window_call, window_calls
 from dsdb.sql.ir.relational import CommonTable, CteReference, Derived, Join, Output, Query, Relational, Select, SubQuery, outputs_of
 from dsdb.sql.ir.rewriting import columns_in, free_columns, has_query, rewritten, transformed
-from dsdb.sql.ir.scalars import AggregateCall, Comparator, Scalar, column, comparison, conjunction
+from dsdb.sql.ir.scalars import AggregateCall, Comparator, Scalar, column, comparison, conjunction, duckdb_text
+from dsdb.sql.types.sql_type import BOOL
 
 _AGGREGATES = frozenset({"count", "sum", "avg", "min", "max", *SPREADS, *[f"EXACT_{name.upper()}" for name in SPREADS]})
 
@@ -63,6 +64,8 @@ def _joined(select: Relational, names: Iterator[str]) -> Relational:
 def _groups(table: CommonTable, keys: tuple[Scalar, ...], outputs: list[Output], names: Iterator[str]) -> Join:
     """Join the rows of a table with the aggregates of their groups."""
     named = [Output(next(names), key) for key in keys]
-    groups = Select((*named, *outputs), CteReference(table.name, next(names), table.columns), group=keys)
+    # DuckDB expects as many groups as rows, and would put the rows into the join's hash table.  Any condition lowers its estimate.
+    having = duckdb_text("count(*) > 0", BOOL) if keys else None
+    groups = Select((*named, *outputs), CteReference(table.name, next(names), table.columns), group=keys, having=having)
     equalities = [comparison(Comparator.NOT_DISTINCT, key, column(name, key.type, nullable=True)) for name, key in named]
     return Join(Derived(groups, next(names)), on=conjunction(equalities))

@@ -95,6 +95,18 @@ SHORT_MACROS = (
         CASE WHEN head + (tail - error) = head + (tail + error) THEN head + (tail + error) END,
         h, (m - h * high - h * (e - high) + k) / e, abs(h) * 2e-22 + abs(k / e) * 2e-15),
         n, d, c, CAST(CAST(n / d AS FLOAT) AS DOUBLE), trunc(d / 67108864e0) * 67108864e0)""",
+    # (n + c) / d as an integer, 24 further bits, a tail, and a bound of its error.
+    """quotient_split(n, d, c) AS invoke(lambda m, e, k, w, high: invoke(lambda r, h: struct_pack(whole := w, head := h,
+        tail := (r - h * high - h * (e - high) + k) / e, bound := abs(h) * 2e-22 + abs(k / e) * 3e-15),
+        m - w * e, CAST(CAST((m - w * e) / e AS FLOAT) AS DOUBLE)), n, d, c, round(n / d), trunc(d / 67108864e0) * 67108864e0)""",
+    # The double nearest to n + p + c, or NULL.  n is an integer, so the error of n + p is known exactly.
+    """quotient_sum(n, p, c, b) AS invoke(lambda m, q, k, e: invoke(lambda head, tail, error:
+        CASE WHEN head + (tail - error) = head + (tail + error) THEN head + (tail + error) END,
+        m + q, m - (m + q) + q + k, e + abs(m) * 1e-30), n, p, c, b)""",
+    # The same for (n + p + c) / u, with a power of ten.
+    """quotient_sum_over(n, p, c, b, u) AS invoke(lambda m, q, k, e, h: invoke(lambda head, tail, error:
+        CASE WHEN head + (tail - error) = head + (tail + error) THEN head + (tail + error) END,
+        h, (m + q - h * u + (m - (m + q) + q + k)) / u, e / u + abs(h) * 2e-22), n, p, c, b, CAST(CAST((n + p) / u AS FLOAT) AS DOUBLE))""",
     # With 10^scale added, the digits after the point keep their leading zeros.
     """short_text(a) AS invoke(lambda x: CASE WHEN x & 15 = 0 THEN CAST(x >> 4 AS VARCHAR) ELSE invoke(lambda minus, d, p:
         concat(CASE WHEN minus THEN '-' END, d // p, '.') || substr(CAST(d % p + p AS VARCHAR), 2),

@@ -23,6 +23,7 @@ from dsdb.sql.duckdb.formulas.decisions import ROUNDINGS, uncast
 from dsdb.sql.duckdb.formulas.estimates import deferred, estimate_of
 from dsdb.sql.duckdb.formulas.join_keys import with_join_comparisons
 from dsdb.sql.duckdb.formulas.parts import UnfitError, is_costly, is_operation, leaf_for, skeleton_of, with_fixed_summands, with_leaves
+from dsdb.sql.duckdb.formulas.split_quotients import with_split_quotients
 from dsdb.sql.ir.properties import is_group_aggregate, is_grouped
 from dsdb.sql.ir.relational import (
     Block,
@@ -54,7 +55,8 @@ def with_late_quotients(query: Query, render: Render) -> Query:
         return query
     query = transformed(query, lambda node: with_own_scalars(node, lambda value: rewritten(value, _with_fixed_summands)))
     offers = _Offers(query, render)
-    return offers.without_unused(transformed(query, offers.visit))
+    query, names = offers.without_unused(transformed(query, offers.visit)), (f"split_{number}" for number in itertools.count(1))
+    return transformed(query, lambda node: with_split_quotients(node, names))
 
 
 def _with_fixed_summands(node: Scalar) -> Scalar | None:

@@ -37,7 +37,9 @@ COST_PER_EVENT = 0.5
 @click.option("--count", type=click.IntRange(min=0), help="Generate so many statements, however long they take.")
 @click.option("--seed", type=int, help="Of the first statement; the next ones have the following seeds.  [default: random]")
 @click.option("--rows", type=click.IntRange(min=ROWS_MIN), default=300_000, show_default=True, help="Of the largest table.")
-@click.option("--measure", type=click.Choice([each.value for each in Measure]), default="time", show_default=True, help="What a cliff costs.")
+@click.option(
+    "--measure", type=click.Choice([each.value for each in Measure]), default="time", show_default=True, help="What a cliff costs."
+)
 @click.option("--store", type=click.Path(file_okay=False, path_type=Path), help="Keep dsdb's rows in this folder, for the next search.")
 @click.option("--replay", type=int, multiple=True, metavar="SEED", help="Only the statement of this seed; may be repeated.")
 @click.option("--sql", multiple=True, help="Only this statement, with parameters as ?{literal}; may be repeated.")

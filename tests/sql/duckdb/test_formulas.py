@@ -106,6 +106,16 @@ def test_only_windows_over_whole_partitions_become_joins() -> None:
     assert " OVER " in run("SELECT count(*) OVER (PARTITION BY g ORDER BY id) FROM t")[1]
 
 
+@pytest.mark.parametrize("centred", ["x - avg(x) OVER w", "d - 1.5 * avg(d) OVER w"])
+def test_a_partition_divides_once_for_all_its_rows(centred: str, python_rows: Counter[PythonUdf]) -> None:
+    values = f"SELECT id, {centred} AS v FROM t WINDOW w AS (PARTITION BY g) ORDER BY id"
+    rows, sql = run(values.replace(centred, f"({centred})::float8"))
+    assert not python_rows.total()
+    assert rows == [(number, float(str(value))) for number, value in run(values)[0]]
+    assert "quotient_split(" in sql
+    assert "quotient_nearest(" not in sql
+
+
 def test_plain_columns_keep_their_scales_as_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
     query = "SELECT g % 3, sum(n * 1.5), max(n), avg(n) FROM t WHERE id < 200 AND n > 2 GROUP BY 1 ORDER BY 1"
     expected, found = run(query)[0], list[object]()
