@@ -45,6 +45,7 @@ with deferrable_imports():
     from dsdb.sql.duckdb.runtime.call_counts import CallCounts
     from dsdb.sql.duckdb.runtime.column_calls import with_calls
     from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, filtered_rows, transfer_keys, with_key_bounds
+    from dsdb.sql.execute.duckdb_queries.scaled_scans import scaled_stage
 
 MEMORY_PART = 4
 """A slice of the divided scans, all other inputs, and the result may each take this part of the memory for queries."""
@@ -257,8 +258,9 @@ class _Task:
         stage, begun = self._stage, time.perf_counter()
         if stage.is_scan:
             return tables[stage.scans[0].table_name]
+        sql, tables = await scaled_stage(stage, tables, self._duckdb.scaled_columns)
         with self._calls.counting():
-            found = await self._duckdb.run(stage.sql, {**tables, **self._beside}, is_bounded=True, functions=stage.functions)
+            found = await self._duckdb.run(sql, {**tables, **self._beside}, is_bounded=True, functions=stage.functions)
         self._engine_s += time.perf_counter() - begun
         return found
 

@@ -166,7 +166,7 @@ class Strategist(msgspec.Struct, frozen=True):
         if memo.planned_for != (wanted := (workers, is_forced, is_narrow)):
             printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, self.parameters, self.statistics_of)
             least = Thresholds(0, 0) if is_forced else Thresholds()
-            request = GraphRequest(printed, calls, self.parameters, known, workers, self.memory_bytes, least, is_narrow)
+            request = GraphRequest(printed, calls, self.parameters, known, workers, self.memory_bytes, least, is_narrow, self.statistics_of)
             memo.planned, memo.planned_for = await run_in_thread(plan_graph, request), wanted
         if (planned := memo.planned) is None or (is_local and not is_forced and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read)):
             return None

@@ -87,6 +87,22 @@ class ScanInput(msgspec.Struct, frozen=True, kw_only=True):
     calls: tuple[ColumnCall, ...] = ()
 
 
+class ScaledForm(msgspec.Struct, frozen=True, array_like=True):
+    """A DECIMAL(precision, scale) for the values of a plain DECIMAL column.  has_scales: they may have fewer digits after the point."""
+
+    precision: int
+    scale: int
+    has_scales: bool
+
+
+class ScaledQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """A faster query for a stage, which reads some plain DECIMALs as numbers (`dsdb.sql.plan.runs.scaled_decimals`)."""
+
+    sql: str
+    forms: dict[str, ScaledForm]
+    """By the names of the columns.  The query serves only for rows whose values fit these."""
+
+
 class Stage(msgspec.Struct, frozen=True, kw_only=True):
     """A query that runs on some nodes.  It may have inputs that the query does not read, whose keys only restrict its scans."""
 
@@ -101,6 +117,7 @@ class Stage(msgspec.Struct, frozen=True, kw_only=True):
     beside: tuple[SideTable, ...] = ()
     """Large values of parameters."""
     functions: tuple[VectorFunction, ...] = ()
+    scaled: ScaledQuery | None = None
     sampled: str | None = None
     """The column of its rows by which a reader repartitions them in order."""
     rows: float = 0.0

@@ -23,11 +23,13 @@ from dsdb.sql.ir.rewriting import column_names, find_relations, relations_in, su
 from dsdb.sql.ir.scalars import Scalar, column_of, constant
 from dsdb.sql.plan.duckdb_plans.join_keys import key_edges
 from dsdb.sql.plan.duckdb_plans.select import ChangesInput, GivenInput, LeafPlan, SelectPlan, VirtualInput
-from dsdb.sql.plan.estimates.estimate import LeafEstimate
+from dsdb.sql.plan.estimates.estimate import LeafEstimate, nothing_known
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.exchanges.builder import PlannedExchange, PlannedStage, StageBuilder, Thresholds
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, Rows
 from dsdb.sql.plan.exchanges.queries import Planner
 from dsdb.sql.plan.exchanges.sizes import Sizes
+from dsdb.sql.plan.runs.scaled_decimals import likely_forms, with_scaled_columns
 from dsdb.sql.plan.runs.stages import leaf_scan, query_sql, scan_name, streamed, view_sql
 from dsdb.sql.ports.stage_graph import (
     ALL_BUCKETS,
@@ -35,6 +37,7 @@ from dsdb.sql.ports.stage_graph import (
     BUCKETED,
     BUCKETS,
     Exchange,
+    ScaledQuery,
     ScanInput,
     SortColumn,
     Stage,
@@ -62,6 +65,7 @@ class GraphRequest(NamedTuple):
     least: Thresholds
     is_narrow: bool = True
     """Compute decimals in 64 bits where possible, which fails if they overflow (`decimals.in_64_bits`)."""
+    statistics_of: StatisticsOf = nothing_known
 
 
 class PlannedGraph(NamedTuple):
@@ -154,8 +158,7 @@ class _Printer:
         leaves = {name: self._leaf(name) for name in names if name in builder.scans}
         with large_values_as_tables() as large_values:
             views = {name: view_sql(leaf, self._parameters) for name, leaf in leaves.items()}
-            with decimals.in_64_bits() if self._request.is_narrow else nullcontext():
-                sql = query_sql(planned.query, self._parameters, views)
+            sql, scaled = self._sql(planned.query, views), self._scaled(planned.query, leaves)
         schema = pa.schema([pa.field(name, arrow_type(value.type)) for name, value in planned.query.outputs])
         return Stage(
             name=f"s{len(self.stages) + 1}",
@@ -166,11 +169,26 @@ class _Printer:
             edges=tuple(dict.fromkeys(edges)),
             beside=tuple([SideTable(name, streamed(table)) for name, table in large_values.items()]),
             functions=functions_in(sql),
+            scaled=scaled,
             rows=planned.rows.size,
             is_scan=(leaf := builder.leaf_of(planned.rows.item)) is not None
             and not leaves[leaf].filters
             and not self._request.calls.get(leaf),
         )
+
+    def _sql(self, query: Query, views: Mapping[str, str]) -> str:
+        with decimals.in_64_bits() if self._request.is_narrow else nullcontext():
+            return query_sql(query, self._parameters, views)
+
+    def _scaled(self, query: Query, leaves: Mapping[str, LeafPlan]) -> ScaledQuery | None:
+        """Print a stage's query over the numbers of its plain DECIMALs, if it gains by that."""
+        read = tuple([leaves[name] for name in dict.fromkeys(_input_names(query)) if name in leaves])
+        plan = msgspec.structs.replace(self._request.plan, gateway=query, leaves=read)
+        if not (forms := likely_forms(plan, self._parameters, self._request.statistics_of)):
+            return None
+        plan = with_scaled_columns(plan, forms, self._parameters)
+        views = {leaf.input_name: view_sql(leaf, self._parameters) for leaf in plan.leaves}
+        return ScaledQuery(sql=self._sql(plan.gateway or query, views), forms=forms)
 
     def _own_edges(self, query: Query, uses: Mapping[str, int]) -> list[KeyEdge]:
         """Return the join keys within a stage.  They hold for any rows that a task has."""

@@ -1,12 +1,14 @@
 """Rewrites one run of a query so that it computes with the numbers of plain DECIMAL columns, and not with their texts.
 
-The scan gives such a column also as a DECIMAL(p, s), if its values allow that (`dsdb.sql.duckdb.runtime.scaled_columns`).  If they differ
+The scan gives such a column also as a DECIMAL(p, s), if its values allow that (`dsdb.sql.duckdb.scaled_arrays`).  If they differ
 in their scales, it gives these too.  Sums, differences and products are then exact in DuckDB, and their scales are integers:
 
     price > 5             ─▶   price_value > 5
     sum(price * 3)        ─▶   sum(price_value * 3), cut to max(price_scale + 0) digits after the point
 
 Comparisons, quotients, sums, averages and extremes take the numbers.  All other uses keep the texts.
+
+A local query sees its values first.  A stage is printed before that, so it gets a second query for the forms that the statistics suggest.
 
 Invariants:
 - The results stay the same.  A number has at most _DIGITS_MAX digits, so neither it nor its sum overflows.
@@ -19,9 +21,11 @@ from decimal import Decimal
 from typing import NamedTuple
 
 import msgspec
+import pyarrow as pa
 
 from dsdb.sql.duckdb.formulas.offers import closed_items
 from dsdb.sql.duckdb.formulas.parts import average_of, is_fixed_number
+from dsdb.sql.duckdb.scaled_arrays import likely_form
 from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload
 from dsdb.sql.functions.decimals import decimal_of, lack_common_type, precision_and_scale, sum_aggregate_type
 from dsdb.sql.functions.registry import NOT_CONSTANT
@@ -56,8 +60,12 @@ from dsdb.sql.ir.scalars import (
     type_of,
 )
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
+from dsdb.sql.plan.runs.hoisted_calls import passes_many
+from dsdb.sql.ports.stage_graph import ScaledForm
 from dsdb.sql.types.sql_type import BIGINT, INT, NUMERIC, SqlType
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import field_name
 
 _DIGITS_MAX = 26
 _ARITHMETIC = frozenset({*[f"{name}(numeric,numeric)" for name in "+-*"], "neg(numeric)", "abs(numeric)"})
@@ -82,28 +90,45 @@ class Scaled(NamedTuple):
     scale: Scalar | None = None
 
 
-def scaled_column(name: str, type_: SqlType, *, has_scales: bool) -> Scaled:
+def scaled_column(name: str, form: ScaledForm) -> Scaled:
     """Make the further columns of a column."""
-    return Scaled(column(f"{name}_value", type_, nullable=True), column(f"{name}_scale", INT, nullable=True) if has_scales else None)
+    value = column(f"{name}_value", decimal_of(form.precision, form.scale), nullable=True)
+    return Scaled(value, column(f"{name}_scale", INT, nullable=True) if form.has_scales else None)
 
 
-def gaining_columns(plan: SelectPlan, leaf: LeafPlan, parameters: Sequence[Datum]) -> list[str]:
+def gaining_columns(plan: SelectPlan, leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> list[str]:
     """Return the columns of a leaf whose numbers the query would read."""
     names = [name for name, position in leaf.columns if leaf.is_numeric(position)]
     if not names:
         return []
-    trial = with_scaled_columns(plan, {name: scaled_column(name, decimal_of(1, 0), has_scales=False) for name in names}, parameters)
+    trial = with_scaled_columns(plan, dict.fromkeys(names, ScaledForm(1, 0, has_scales=False)), parameters)
     [changed] = [each for each in trial.leaves if each.input_name == leaf.input_name]
     # A column that is only passed on gains nothing.
     trees = [*changed.filters, *filter(None, [trial.gateway])]
     read = {column_of(operand) for tree in trees for node in nodes_in(tree) for operand in node.operands}
-    return [name for name in names if f"{name}_value" in read]
+    names = [name for name in names if f"{name}_value" in read]
+    if names and not passes_many(leaf, parameters, statistics_of):
+        return [name for name in names if name in column_names(leaf.filters)]
+    return names
 
 
-def with_scaled_columns(plan: SelectPlan, columns: Mapping[str, Scaled], parameters: Sequence[Datum]) -> SelectPlan:
+def likely_forms(plan: SelectPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> dict[str, ScaledForm]:
+    """Return the forms that the tables' samples suggest for the columns that would gain."""
+    forms = {}
+    for leaf in plan.leaves:
+        if (statistics := statistics_of(leaf.table)) is None:
+            continue
+        for name in gaining_columns(plan, leaf, parameters, statistics_of):
+            sample = statistics.sample_columns.get(field_name(leaf.table.columns[dict(leaf.columns)[name]].column_id))
+            if sample is not None and pa.types.is_string(sample.type) and (form := likely_form(sample)) is not None:
+                forms[name] = form
+    return forms
+
+
+def with_scaled_columns(plan: SelectPlan, forms: Mapping[str, ScaledForm], parameters: Sequence[Datum]) -> SelectPlan:
     """Return a plan whose leaves only scan and filter, with the numbers of some of their columns."""
     assert plan.gateway is not None, "a streaming plan has only a leaf"
-    gateway = with_parameters(plan.gateway, parameters)
+    gateway, columns = with_parameters(plan.gateway, parameters), {name: scaled_column(name, form) for name, form in forms.items()}
     closed, leaves, given = closed_items(relations_in(gateway)), [], dict[str, tuple[str, ...]]()
     for leaf in plan.leaves:
         own = [columns[name] for name in leaf.shipped if name in columns and leaf.input_name not in closed]
@@ -132,7 +157,7 @@ def _passing(select: Select, known: dict[str, Scaled]) -> Select:
     visible = {} if select.is_distinct or is_grouped(select) else _visible(select, known)
     for name, value in select.outputs:
         if (old := visible.get(column_of(value) or "")) is not None:
-            known[name] = new = scaled_column(name, old.value.type, has_scales=old.scale is not None)
+            known[name] = new = scaled_column(name, ScaledForm(*precision_and_scale(old.value.type), old.scale is not None))
             select = select.with_more([Output(column_of(one) or "", other) for one, other in zip(new, old) if one and other])
     return select
 

@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from dsdb.sql.duckdb.runtime import python_functions, scaled_columns
+from dsdb.sql.duckdb.scaled_arrays import likely_form
 from dsdb.sql.errors import DivisionByZeroError
 from dsdb.sql.execute.duckdb_queries import scaled_scans
 from dsdb.sql.functions.decimals import decimal_of
@@ -126,8 +127,8 @@ def test_plain_columns_keep_their_scales_as_numbers(monkeypatch: pytest.MonkeyPa
 
 
 def test_the_numbers_of_an_array_are_read_once_and_within_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    read, part_of = list[int](), scaled_columns._part_of
-    monkeypatch.setattr(scaled_columns, "_part_of", lambda texts: read.append(len(texts)) or part_of(texts))
+    read, part_of = list[int](), scaled_columns.part_of
+    monkeypatch.setattr(scaled_columns, "part_of", lambda texts: read.append(len(texts)) or part_of(texts))
     column = pa.chunked_array([["1.5", None], ["-20.25"]])
 
     async def main(bytes_max: int) -> None:
@@ -143,6 +144,24 @@ def test_the_numbers_of_an_array_are_read_once_and_within_a_limit(monkeypatch: p
     assert read.count(2) == 1
     trio.run(main, 0)
     assert read.count(2) == 3
+
+
+@pytest.mark.parametrize(
+    ("texts", "fits"),
+    [
+        (["1.50", "9999999.99"], True),
+        (["1.50", None], True),
+        (["10000000.00"], False),
+        (["1.5"], False),
+        (["1.505"], False),
+        (["NaN"], False),
+    ],
+)
+def test_a_column_gets_the_form_of_its_sample_only_if_all_values_fit(texts: list[str | None], fits: bool) -> None:
+    form = likely_form(pa.array(["20.25", None]))
+    column = pa.chunked_array([[text] for text in texts], pa.string())
+    found = trio.run(lambda: scaled_columns.ScaledColumns(1 << 20).of(column, is_kept=True, form=form))
+    assert (found and found.values.to_pylist()) == ([text and Decimal(text) for text in texts] if fits else None)
 
 
 def test_an_array_of_nulls_has_no_bytes_and_is_cached_too() -> None:
