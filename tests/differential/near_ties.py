@@ -3,8 +3,8 @@
     python -m tests.differential.near_ties --seed 7 --count 2000
 
 DuckDB decides these by estimates (`dsdb.sql.duckdb.formulas`).  The reference is PostgreSQL.  Variances are doubles in dsdb, so for them
-it is the row executor.  Every third query also runs with its rows divided between two nodes,
-and those of the plain DECIMAL with its numbers (`scaled_decimals`).
+it is the row executor.  Every third query also runs with its rows divided between two nodes, another third as graphs
+of stages, and those of the plain DECIMAL with its numbers (`scaled_decimals`).
 """
 
 import re
@@ -20,6 +20,7 @@ import trio
 from dsdb.sql.errors import NumericOutOfRangeError, SqlError
 from dsdb.sql.execute.duckdb_queries import scaled_scans
 from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.plan.strategy import Distribute
 from dsdb.sql.table.table_rows import primary_key, rows_of
 from dsdb.sql.types.sql_type import BIGINT, INT, NUMERIC
 from dsdb.sql.types.text_format import format_text, parse_text
@@ -192,6 +193,8 @@ def differences(postgres: str, node: str, seed: int, count: int) -> Iterator[str
                 expected[query] = answer(theirs, query) if number % 10 else answer(ours, f"SET executor = rows; {query}")
             given = [(query, answer(ours, f"SET executor = engine; {query}"), "one node") for query in expected]
             given += [(query, found, "two nodes") for query, found in trio.run(_in_process, rows, list(expected)[::3], False)]
+            in_graphs = trio.run(_in_process, rows, list(expected)[1::3], chance.random() < 0.5, Distribute.ALWAYS)
+            given += [(query, found, "as a graph") for query, found in in_graphs]
             with mock.patch.object(scaled_scans, "SCALED_ROWS_MIN", 1):
                 of_plain = [query for query in expected if re.search(r"\bn\b", query)]
                 given += [(query, found, "with scaled columns") for query, found in trio.run(_in_process, rows, of_plain, True)]
@@ -207,10 +210,12 @@ def _load(connection: psycopg.Connection, rows: Sequence[Texts]) -> None:
     connection.execute(f"INSERT INTO t VALUES ({'), ('.join(values)})".encode())
 
 
-async def _in_process(rows: Sequence[Texts], queries: Sequence[str], is_local: bool) -> list[tuple[str, object]]:
+async def _in_process(
+    rows: Sequence[Texts], queries: Sequence[str], is_local: bool, distribute: Distribute = Distribute.AUTO
+) -> list[tuple[str, object]]:
     """Return the queries with their answers, as `answer` gives them."""
     answers: list[tuple[str, object]] = []
-    async with SelectSession(has_all=is_local) as session:
+    async with SelectSession(has_all=is_local, distribute=distribute) as session:
         session.catalog, txn = FixedCatalog(TABLE), session.store.begin()
         for texts in rows:
             row = [None if text is None else parse_text(text, type_) for text, type_ in zip(texts, _TYPES.values())]

@@ -12,5 +12,6 @@ operands are numbers that DuckDB has, and doubles tell almost always how it comp
     split_quotients  groups divide once for the rows that join with them
     candidates       LIMIT, min and max compute digits only for the rows that may win
 
-All of this happens while one query is printed for DuckDB.  Plans, and the rows that pass between queries, have only ordinary values.
+All of this happens while one query is printed for DuckDB, so plans have only ordinary values.  Offers are also made before a query is cut
+into stages.
 """

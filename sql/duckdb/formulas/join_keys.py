@@ -48,6 +48,13 @@ def with_join_comparisons(select: Select, taking: Select, single: Set[str]) -> S
     return replace(taking, joins=joins, where=changed(taking.where)) if marked else taking
 
 
+def without_mark(node: Scalar) -> Scalar | None:
+    """Return a marked comparison as an ordinary one."""
+    if not isinstance(node, JoinComparison):
+        return None
+    return Comparison(node.operator, operands=tuple([rewritten(each, without_mark) for each in node.operands]), type=node.type)
+
+
 def _conjuncts(select: Select) -> list[Scalar]:
     return [each for condition in (*[join.on for join in select.joins], select.where) for each in conjuncts_of(condition)]
 

@@ -21,7 +21,7 @@ from dataclasses import replace
 from dsdb.sql.duckdb.formulas.candidates import with_candidate_extremes, with_late_outputs
 from dsdb.sql.duckdb.formulas.decisions import ROUNDINGS, uncast
 from dsdb.sql.duckdb.formulas.estimates import deferred, estimate_of
-from dsdb.sql.duckdb.formulas.join_keys import with_join_comparisons
+from dsdb.sql.duckdb.formulas.join_keys import with_join_comparisons, without_mark
 from dsdb.sql.duckdb.formulas.parts import UnfitError, is_costly, is_operation, leaf_for, skeleton_of, with_fixed_summands, with_leaves
 from dsdb.sql.duckdb.formulas.split_quotients import with_split_quotients
 from dsdb.sql.ir.properties import is_group_aggregate, is_grouped
@@ -41,9 +41,20 @@ from dsdb.sql.ir.relational import (
     outputs_of,
     own_nodes,
 )
-from dsdb.sql.ir.rewriting import column_names, nodes_in, relations_in, rewritten, transformed, with_names, with_own_scalars
+from dsdb.sql.ir.rewriting import (
+    column_names,
+    nodes_in,
+    relations_in,
+    rewritten,
+    transformed,
+    with_names,
+    with_own_scalars,
+    with_parameters,
+    with_scalars_rewritten,
+)
 from dsdb.sql.ir.scalars import AggregateCall, Cast, ColumnRef, Comparison, DuckdbText, IsNull, Render, Scalar, call_of, column, constant
 from dsdb.sql.types.sql_type import NUMERIC
+from dsdb.storage.datum import Datum
 
 _SUMS = ("sum(numeric)", "avg(numeric)")
 _NAMES = re.compile(r"\w+")
@@ -59,6 +70,18 @@ def with_late_quotients(query: Query, render: Render) -> Query:
     return transformed(query, lambda node: with_split_quotients(node, names))
 
 
+def with_passed_leaves(query: Query, parameters: Sequence[Datum]) -> Query:
+    """Make the offers in a query that is about to be cut into stages, so that its exchanges pass leaves instead of texts.
+
+    The result has only ordinary nodes.  It is the query itself if that has nothing to offer.
+    """
+    if NUMERIC not in {node.type for node in nodes_in(query)}:
+        return query
+    offers = _Offers(valued := with_parameters(query, parameters), None)
+    changed = transformed(valued, offers.visit)
+    return with_scalars_rewritten(offers.without_unused(changed), without_mark) if offers.has_offers else query
+
+
 def _with_fixed_summands(node: Scalar) -> Scalar | None:
     return node if isinstance(node, SubQuery) else with_fixed_summands(node)
 
@@ -66,10 +89,11 @@ def _with_fixed_summands(node: Scalar) -> Scalar | None:
 class _Offers:
     """Rewrites the nodes of one query, from the inside out."""
 
-    def __init__(self, query: Query, render: Render) -> None:
+    def __init__(self, query: Query, render: Render | None) -> None:
+        """render: None if the query is not printed yet.  It then gets no candidates, which are SQL."""
         nodes = list(dict.fromkeys(relations_in(query)))
         self._render = render
-        self._names = (f"part_{number}" for number in itertools.count(1))
+        self._names = (f"{'part' if render else 'passed'}_{number}" for number in itertools.count(1))
         self._closed = closed_items(nodes)
         self._outputs = Counter([name for node in nodes if isinstance(node, Block) for name, _ in node.outputs])
         """How many blocks have an output of each name.  Copies of a sub-query share their names."""
@@ -80,6 +104,13 @@ class _Offers:
         self._tables: dict[str, CommonTable] = {}
         self._single: set[str] = set()
         """The names of the queries in FROM and WITH that have at most one row."""
+        self._totals: set[str] = set()
+        """Their outputs."""
+
+    @property
+    def has_offers(self) -> bool:
+        """Whether some query has offered leaves."""
+        return bool(self._parts)
 
     def visit(self, node: Relational) -> Relational:
         """Rewrite a node whose inputs are rewritten."""
@@ -91,6 +122,7 @@ class _Offers:
             return node
         if not select.group and is_grouped(select):
             self._single.add(node.name)
+            self._totals.update(select.columns)
         offering = select if node.name in self._closed or select.is_distinct else self._offering(select)
         if isinstance(node, CommonTable):
             node = self._tables[node.name] = replace(node, query=offering, columns=(*node.columns, *offering.columns[len(node.columns) :]))
@@ -131,6 +163,8 @@ class _Offers:
             return rewritten(value, lambda node: _in_aggregate(node, formulas, sums=not select.joins))
 
         changed = with_join_comparisons(select, with_own_scalars(select, taken) if formulas else select, self._single)
+        if self._render is None:
+            return changed
         changed = with_candidate_extremes(changed, self._names, self._render)
         return with_late_outputs(changed, lambda value: value if above else _written(value, formulas), self._names, self._render)
 
@@ -141,9 +175,9 @@ class _Offers:
         parts = {part for parts in self._parts.values() for part in parts}
         uses, used = _uses(relations_in(query), parts | self._parts.keys()), set[str]()
         _mark(used, uses[""], uses)
-        # An output without any use stays, because it may be the only aggregate.
+        # Without GROUP BY, an output without any use stays, because it may be the only aggregate.
         for name in reversed(self._parts):
-            if not used.issuperset(self._parts[name]):
+            if name in self._totals and not used.issuperset(self._parts[name]):
                 _mark(used, [name], uses)
         unused = parts - used
 

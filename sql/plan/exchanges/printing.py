@@ -14,6 +14,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.duckdb.casts import duckdb_type
+from dsdb.sql.duckdb.formulas.offers import with_passed_leaves
 from dsdb.sql.duckdb.large_values import large_values_as_tables, large_values_in_text
 from dsdb.sql.duckdb.printer import duckdb_sql
 from dsdb.sql.functions import decimals
@@ -84,7 +85,8 @@ def plan_graph(request: GraphRequest) -> PlannedGraph | None:
     if catalog_calls(plan.gateway) or len(relations_in(plan.gateway)) > RELATIONS_MAX:
         return None
     columns = _given_columns(plan, column_names([plan.gateway]))
-    tree = transformed(plan.gateway, lambda node: TableInput(node.name, columns[node.name]) if isinstance(node, TableInput) else node)
+    tree = with_passed_leaves(plan.gateway, request.parameters)
+    tree = transformed(tree, lambda node: TableInput(node.name, columns[node.name]) if isinstance(node, TableInput) else node)
     sizes = Sizes(plan, tree, request.known, len(request.workers.nodes), request.memory_bytes)
     leaves = {name: Rows(TableInput(name, columns[name]), columns[name], DIVIDED, rows) for name, rows in sizes.leaf_rows.items()}
     builder = StageBuilder(leaves, plan.leaves, request.workers.replicated, sizes, request.least, request.parameters)

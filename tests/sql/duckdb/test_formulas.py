@@ -19,6 +19,7 @@ from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.python_udfs import PythonUdf
 from dsdb.sql.plan.runs.scaled_decimals import with_scaled_columns
 from dsdb.sql.plan.runs.stages import gateway_sql
+from dsdb.sql.plan.strategy import Distribute
 from dsdb.sql.table.table_rows import Row, primary_key, rows_of
 from dsdb.sql.types.sql_type import INT, NUMERIC
 from tests.sql.select_session import FixedCatalog, SelectSession, table
@@ -28,11 +29,11 @@ TABLE = table(9, "t", [("id", INT), ("g", INT), ("x", INT), ("d", decimal_of(9, 
 MEANS = "SELECT g, avg(x) AS a, sum(d) / sum(x) AS q FROM t GROUP BY g"
 
 
-def run(query: str, *, is_local: bool = True) -> tuple[list[Row], str]:
+def run(query: str, *, is_local: bool = True, distribute: Distribute = Distribute.AUTO) -> tuple[list[Row], str]:
     """Return the rows of a query over the table, and its SQL for one node."""
 
     async def main() -> tuple[list[Row], str]:
-        async with SelectSession(has_all=is_local) as session:
+        async with SelectSession(has_all=is_local, distribute=distribute) as session:
             session.catalog, txn = FixedCatalog(TABLE), session.store.begin()
             for at in range(ROWS):
                 row = [at, at % GROUPS, at * at % 997 + 1, Decimal(at * 7919 % 10007).scaleb(-2), Decimal(at).scaleb(-(at % 3))]
@@ -84,6 +85,12 @@ def test_python_gets_only_ties_and_results(query: str, rows_max: int, python_row
 def test_split_aggregates_are_estimated_too(python_rows: Counter[PythonUdf]) -> None:
     query = "SELECT g FROM t GROUP BY g HAVING stddev(x) > 0.5 * avg(d) AND avg(x) > 500.1 ORDER BY g"
     assert run(query, is_local=False)[0] == run(query)[0] != []
+    assert not python_rows.total()
+
+
+def test_an_exchange_passes_the_leaves_of_an_average(python_rows: Counter[PythonUdf]) -> None:
+    query = f"WITH m AS ({MEANS}) SELECT count(*) FROM m JOIN m n ON n.g = m.g + 1 WHERE m.q / nullif(n.a, 0) > 0.0001"
+    assert run(query, is_local=False, distribute=Distribute.ALWAYS)[0] == run(query)[0] != [(0,)]
     assert not python_rows.total()
 
 
