@@ -44,10 +44,14 @@ class Counting(msgspec.Struct, frozen=True, array_like=True):
         taken = min(count, room)
         return Position(position.next_value(self.increment) + (taken - 1) * self.increment, True) if taken else position
 
+    def until_end(self, position: Position, count: int) -> range:
+        """Return the next `count` values, but none after the sequence's end, also if it is cyclic."""
+        first = position.next_value(self.increment)
+        return range(first, first + min(count, self.room(position)) * self.increment, self.increment)
+
     def following(self, position: Position, count: int) -> Iterator[int]:
         """Return an iterator over the next `count` values; fewer if the sequence ends before."""
-        first = position.next_value(self.increment)
-        values = range(first, first + min(count, self.room(position)) * self.increment, self.increment)
+        values = self.until_end(position, count)
         return islice(chain(values, chain.from_iterable(repeat(self._cycle()))), count) if self.is_cyclic else iter(values)
 
     def values(self, position: Position, count: int) -> list[int]:

@@ -1,5 +1,7 @@
 """The sequences that an open transaction has created or restarted.  It counts them itself, and its commit stores their positions."""
 
+from collections.abc import Sequence
+
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position, write_mark
 from dsdb.sql.ports.transactions import Transaction
@@ -16,10 +18,10 @@ class OwnSequences:
         """Start a sequence at a position, by default before its first value."""
         self._positions[sequence.sequence_id] = position or Position(sequence.start, False)
 
-    def take(self, sequence: SequenceDescriptor, count: int) -> list[int]:
+    def take(self, sequence: SequenceDescriptor, count: int) -> Sequence[int]:
         """Take the next `count` values.  Raises SequenceLimitError."""
         counting, position = counting_of(sequence), self.position(sequence)
-        values = counting.values(position, count)
+        values = counting.values(position, count) if count > counting.room(position) else counting.until_end(position, count)
         self._positions[sequence.sequence_id] = counting.after(position, count)
         if len(values) < count:
             raise limit_reached(sequence)

@@ -207,7 +207,7 @@ class _Number(ColumnStep):
         self._convert = assignment(BIGINT, self._column)
         self.has_columns = numbered.rows is None
 
-    def _take(self, count: int, run: Run) -> Awaitable[list[int]]:
+    def _take(self, count: int, run: Run) -> Awaitable[Sequence[int]]:
         # Users can neither alter the sequence of row ids, nor see it by lastval().
         execution, sequence = run.execution, self._sequence
         return draw_values(execution, sequence, count) if self._column.hidden else take_values(sequence, count, execution)
@@ -220,7 +220,8 @@ class _Number(ColumnStep):
         return made
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
-        numbers = pa.array(await self._take(rows.num_rows, writing.run), pa.int64())
+        values = await self._take(rows.num_rows, writing.run)
+        numbers = pa.array(np.arange(len(values)) * values.step + values.start if isinstance(values, range) else values, pa.int64())
         converted = ColumnConverter(BIGINT, self._column).convert(numbers, writing.source_rows + 1)
         return rows.set_column(self._position, rows.schema.field(self._position), converted)
 

@@ -71,7 +71,7 @@ async def _lock(sequence: SequenceDescriptor, execution: Execution) -> None:
         await take_implicit(execution.session, execution.services, execution)
 
 
-async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:
+async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> Sequence[int]:
     """Take the next values of a sequence for a statement, which currval and lastval know afterwards."""
     execution.attempt.admit(Effect.REUSED)  # operators and write steps call this directly
     await _lock(sequence, execution)
@@ -155,7 +155,7 @@ def last_value(execution: Execution) -> int:
     return session.sequence_values[sequence.sequence_id]
 
 
-async def draw_values(execution: Execution, sequence: SequenceDescriptor, count: int) -> list[int]:
+async def draw_values(execution: Execution, sequence: SequenceDescriptor, count: int) -> Sequence[int]:
     """Take the next `count` values of a sequence, without a lock and without an effect on currval."""
     own = _own(execution, sequence)
     if own is not None:

@@ -74,7 +74,7 @@ class ChunkRunner(Protocol):
     def reader(self) -> Transaction:
         """Return a transaction for reads that need no commit."""
 
-    async def next_values(self, sequence: SequenceDescriptor, count: int) -> list[int]:
+    async def next_values(self, sequence: SequenceDescriptor, count: int) -> Sequence[int]:
         """Take the next values of a sequence."""
 
 
