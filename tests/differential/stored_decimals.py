@@ -112,7 +112,7 @@ class StoredGenerator(Generator):
 def differences(postgres: str, node: str, seed: int, count: int) -> Iterator[str]:
     """Run about so many queries, and describe the wrong answers."""
     chance, targets = Random(seed), [new_database(each, f"stored_{seed}") for each in (postgres, node)]
-    generator = StoredGenerator(chance)
+    generator, asked = StoredGenerator(chance), ["SELECT sum(n), avg(m) FROM t"] * 3
     with psycopg.connect(targets[0], autocommit=True) as theirs, psycopg.connect(targets[1], autocommit=True) as ours:
 
         def run(*statements: str) -> None:
@@ -127,16 +127,17 @@ def differences(postgres: str, node: str, seed: int, count: int) -> Iterator[str
             assert " blocks: 0 read" not in (plan := str(answer(ours, "EXPLAIN ANALYZE SELECT sum(n) FROM t"))), plan
             for _ in range(CHANGES_PER_TABLE):
                 is_open = chance.random() < 0.3
+                ours.execute("RESET ALL")
                 run(*["BEGIN"] * is_open, generator.change(), *["SAVEPOINT changed"] * is_open)
                 for _ in range(QUERIES_PER_CHANGE):
-                    query = generator.query()
+                    # A repeated query has a cached plan, which was made for other values.
+                    asked.append(query := chance.choice(asked) if chance.random() < 0.3 else generator.query())
                     settings = f"SET executor = engine; SET distribute = {chance.choice(['auto', 'auto', 'always'])}"
                     found, expected = answer(ours, f"{settings}; {query}"), answer(theirs, query)
                     if found != expected:
                         yield "\n    ".join([f"{settings}; {query}", first_difference(found, expected), "after:", *history])
                     if is_open and bytes in (type(found), type(expected)):
                         run("ROLLBACK TO changed")
-                    ours.execute("RESET ALL")
                 run(*[chance.choice(["COMMIT", "ROLLBACK"])] * is_open)
 
 

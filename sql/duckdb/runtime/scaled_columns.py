@@ -6,7 +6,8 @@ Invariants:
 - The cache keeps each array that it knows, so no other one can get its address.  Its memory counts in the cache's limit.
 """
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
 
 import pyarrow as pa
 import trio
@@ -18,35 +19,57 @@ from dsdb.storage.columnar.caches.column_cache import LruCache
 _ENTRY_BYTES = 1_000
 
 
+class _Read(NamedTuple):
+    """An array, and its numbers if it has such."""
+
+    texts: pa.Array
+    part: Part | None
+
+
+class _Combined(NamedTuple):
+    """A whole column.  After a write, only its changed arrays are read again."""
+
+    texts: pa.ChunkedArray
+    numbers: ScaledColumn
+
+
 class ScaledColumns:
     """The cache of a node.  For the event loop."""
 
     def __init__(self, bytes_max: int) -> None:
-        self._parts: LruCache[tuple[pa.Array, Part | None]] = LruCache(bytes_max)
+        self._cache: LruCache[_Read | _Combined] = LruCache(bytes_max)
 
     async def of(self, column: pa.ChunkedArray, *, is_kept: bool, form: ScaledForm | None = None) -> ScaledColumn | None:
         """Return the numbers of a column in a form, by default its narrowest; None unless that holds them all.
 
         is_kept: its arrays may come again.
         """
-        parts = await self._parts_of([chunk for chunk in column.chunks if len(chunk)], is_kept=is_kept)
-        if not parts or (form := chosen_form(parts, form)) is None:
+        chunks = [chunk for chunk in column.chunks if len(chunk)]
+        keys = tuple(map(_identity, chunks))
+        if isinstance(known := self._cache.get((keys, form)), _Combined):
+            return known.numbers
+        parts = await self._parts_of(chunks, keys, is_kept=is_kept)
+        if not parts or (chosen := chosen_form(parts, form)) is None:
             return None
-        return await trio.to_thread.run_sync(combined, parts, form) if needs_copies(parts, form) else combined(parts, form)
+        is_copy = needs_copies(parts, chosen)
+        found = await trio.to_thread.run_sync(combined, parts, chosen) if is_copy else combined(parts, chosen)
+        if is_kept and all(key in self._cache for key in keys):
+            copies = [each.get_total_buffer_size() for each in (found.values, found.scales) if is_copy and each is not None]
+            self._cache.put((keys, form), _Combined(column, found), _ENTRY_BYTES * len(keys) + sum(copies), made_of=keys)
+        return found
 
-    async def _parts_of(self, chunks: list[pa.Array], *, is_kept: bool) -> list[Part] | None:
-        keys = list(map(_identity, chunks))
-        known = list(map(self._parts.get, keys))
-        if any(each is not None and each[1] is None for each in known):
+    async def _parts_of(self, chunks: list[pa.Array], keys: Sequence[Hashable], *, is_kept: bool) -> list[Part] | None:
+        known = {at: each.part for at, each in enumerate(map(self._cache.get, keys)) if isinstance(each, _Read)}
+        if any(part is None for part in known.values()):
             return None
-        missing = [at for at, each in enumerate(known) if each is None]
+        missing = [at for at in range(len(chunks)) if at not in known]
         made = await trio.to_thread.run_sync(_read_all, [chunks[at] for at in missing]) if missing else []
         for at, part in zip(missing, made):
-            known[at] = entry = chunks[at], part
+            known[at] = part
             if is_kept:
                 arrays = [chunks[at], *[each for each in part or () if isinstance(each, pa.Array)]]
-                self._parts.put(keys[at], entry, _ENTRY_BYTES + sum([each.get_total_buffer_size() for each in arrays]))
-        parts = [each[1] for each in known if each is not None and each[1] is not None]
+                self._cache.put(keys[at], _Read(chunks[at], part), _ENTRY_BYTES + sum([each.get_total_buffer_size() for each in arrays]))
+        parts = [part for part in map(known.get, range(len(chunks))) if part is not None]
         return parts if len(parts) == len(chunks) else None
 
 

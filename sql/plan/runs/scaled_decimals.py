@@ -144,7 +144,7 @@ def with_scaled_columns(plan: SelectPlan, forms: Mapping[str, ScaledForm], param
             return replace(node, query=_passing(node.query, known))
         return _taking(node, _visible(node, known)) if isinstance(node, Select) else node
 
-    return msgspec.structs.replace(plan, gateway=transformed(gateway, changed), leaves=tuple(leaves), texts={})
+    return msgspec.structs.replace(plan, gateway=transformed(gateway, changed), leaves=tuple(leaves), texts={}, memos={})
 
 
 def _visible(select: Select, known: Mapping[str, Scaled]) -> dict[str, Scaled]:

@@ -126,6 +126,11 @@ def _has_parameters(trees: Iterable[Tree]) -> bool:
     )
 
 
+def uses_parameters(plan: SelectPlan) -> bool:
+    """Tell whether the query of a plan whose leaves only scan and filter differs between runs."""
+    return _has_parameters([*filter(None, [plan.gateway]), *[condition for leaf in plan.leaves for condition in leaf.filters]])
+
+
 def _needs_query(leaf: LeafPlan) -> bool:
     """Tell whether the result of a leaf is more than its scan."""
     return bool(leaf.partial or leaf.filters or leaf.tail) or not all(isinstance(value, ColumnRef) for _, value in leaf.outputs or ())
@@ -194,7 +199,7 @@ def local_sql(
     views = {leaf.input_name: view_sql(leaf, parameters, selected=selected if leaf.input_name in partly else None) for leaf in plan.leaves}
     with decimals.in_64_bits() if is_narrow else nullcontext():
         text = query_sql(plan.gateway, parameters, views, encoded)
-    if not _has_parameters([plan.gateway, *(condition for leaf in plan.leaves for condition in leaf.filters)]):
+    if not uses_parameters(plan):
         plan.texts[name] = text
     return text
 

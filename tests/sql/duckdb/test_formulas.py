@@ -6,6 +6,7 @@ The digits themselves are compared with PostgreSQL in `tests.differential.near_t
 from collections import Counter
 from collections.abc import Sequence
 from decimal import Decimal
+from functools import partial
 
 import pyarrow as pa
 import pytest
@@ -169,6 +170,17 @@ def test_a_column_gets_the_form_of_its_sample_only_if_all_values_fit(texts: list
     column = pa.chunked_array([[text] for text in texts], pa.string())
     found = trio.run(lambda: scaled_columns.ScaledColumns(1 << 20).of(column, is_kept=True, form=form))
     assert (found and found.values.to_pylist()) == ([text and Decimal(text) for text in texts] if fits else None)
+
+
+def test_a_changed_column_reads_only_its_new_arrays(monkeypatch: pytest.MonkeyPatch) -> None:
+    read, part_of = list[int](), scaled_columns.part_of
+    monkeypatch.setattr(scaled_columns, "part_of", lambda texts: read.append(len(texts)) or part_of(texts))
+    cache, kept = scaled_columns.ScaledColumns(1 << 20), pa.array(["1.5", "2.5"])
+    for text in ("3.5", "4.125", "12345678901"):
+        found = trio.run(partial(cache.of, pa.chunked_array([kept, pa.array([text])]), is_kept=True))
+        assert found is not None
+        assert found.values.to_pylist() == [Decimal("1.5"), Decimal("2.5"), Decimal(text)]
+    assert read == [2, 1, 1, 1]
 
 
 def test_an_array_of_nulls_has_no_bytes_and_is_cached_too() -> None:
