@@ -128,3 +128,8 @@ def changed(condition: Scalar | None, change: Change) -> Scalar | None:
         return None
     new = change(list(old := conjuncts_of(condition)))
     return condition if len(new) == len(old) and all(map(operator.is_, new, old)) else conjunction(new)
+
+
+def have_one_equality(one: SqlType, other: SqlType) -> bool:
+    """Tell whether equal values of two types can stand for each other in a comparison."""
+    return (one.is_integer and other.is_integer) or (one == other and one.has_plain_equality)

@@ -39,7 +39,7 @@ from dsdb.sql.ir.relational import (
     SubQuery,
     TableInput,
 )
-from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, relations_in, rewritten, with_columns, with_names
+from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, relations_in, rewritten, with_columns, with_names, written_order
 from dsdb.sql.ir.scalars import (
     ColumnRef,
     Comparator,
@@ -61,8 +61,8 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.ir.sharing import stays_small
 from dsdb.sql.plan.rewrites.conditions import weakened
-from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, preserved_items
-from dsdb.sql.types.sql_type import BOOL, SqlType
+from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, have_one_equality, preserved_items
+from dsdb.sql.types.sql_type import BOOL
 
 _SIDES = {(side.extends_left, side.extends_right): side for side in JoinSide}
 
@@ -103,7 +103,7 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
             for known, other in _equated(condition):
                 if not isinstance(other, ColumnRef) or other.name not in names or other.name in values:
                     continue
-                if known.name in values and _have_one_equality(known.type, other.type):
+                if known.name in values and have_one_equality(known.type, other.type):
                     # The column may wrongly claim NOT NULL above an outer join.
                     conditions[at] = comparison(Comparator.EQ, other, values[known.name]).with_type(BOOL, nullable=True)
                     learnt[other.name] = values[known.name]
@@ -127,6 +127,22 @@ def _pinned_values(select: Select, context: Context) -> dict[str, Scalar]:
     certain += [each for item in preserved_items(select) if isinstance(item, TableInput) for each in context.sources[item.name].filters]
     own, pairs = set(select.item_columns), [pair for each in certain for pair in _equated(each)]
     return {side.name: other for side, other in pairs if side.name in own and isinstance(other, Constant | Parameter)}
+
+
+def drop_pinned_keys(node: Relational, context: Context) -> Relational:
+    """Remove the keys of a join's ORDER BY that have one value in all rows.  The table of the next key may then give the order.
+
+    FROM a JOIN b ON … WHERE a.id = $1 ORDER BY a.id, b.id     ─▶   … ORDER BY b.id
+    """
+    if not isinstance(node, Select) or len(node.order) < 2 or node.distinct_on or node.group:
+        return node
+    values = {} if any(join.side.extends_left for join in node.joins) else _pinned_values(node, context)
+
+    def is_pinned(key: Scalar) -> bool:
+        return isinstance(key, ColumnRef) and key.name in values and have_one_equality(key.type, values[key.name].type)
+
+    kept = tuple([each for each, written in zip(node.order, written_order(node)) if not is_pinned(written.value)])
+    return replace(node, order=kept) if 0 < len(kept) < len(node.order) else node
 
 
 def imply_in_sub_queries(node: Relational, context: Context) -> Relational:
@@ -153,7 +169,7 @@ def imply_in_sub_queries(node: Relational, context: Context) -> Relational:
             query = query if where is query.where else replace(query, where=where)
         if rows is not tested and (value := values.get(column_of(condition.operands[0]) or "")) is not None:
             own = column(query.columns[0], rows.type, nullable=True)
-            is_implied = _have_one_equality(condition.operands[0].type, own.type)
+            is_implied = have_one_equality(condition.operands[0].type, own.type)
             query = (is_implied and _with_condition(query, comparison(Comparator.EQ, own, value).with_type(BOOL, nullable=True))) or query
         return rewritten(condition, lambda part: rows.with_query(query) if part is rows else None)
 
@@ -169,7 +185,7 @@ def _is_one_row(table: BaseSource, pinned: Set[str]) -> bool:
 def _with_value(condition: Scalar, values: Mapping[str, Scalar]) -> Scalar:
     """Replace a column that has a known value, if a condition equates it with another column."""
     for known, other in _equated(condition):
-        if known.name in values and isinstance(other, ColumnRef) and _have_one_equality(known.type, other.type):
+        if known.name in values and isinstance(other, ColumnRef) and have_one_equality(known.type, other.type):
             return comparison(Comparator.EQ, other, values[known.name]).with_type(BOOL, nullable=True)
     return condition
 
@@ -178,10 +194,6 @@ def _equated(condition: Scalar) -> list[tuple[ColumnRef, Scalar]]:
     """Return each column that is a side of an equality, with the other side."""
     sides = condition.operands if isinstance(condition, Comparison) and condition.operator is Comparator.EQ else ()
     return [(side, other) for side, other in zip(sides, sides[::-1]) if isinstance(side, ColumnRef)]
-
-
-def _have_one_equality(one: SqlType, other: SqlType) -> bool:
-    return (one.is_integer and other.is_integer) or (one == other and one.has_plain_equality)
 
 
 def push_filters(node: Relational, context: Context) -> Relational:

@@ -19,12 +19,23 @@ from dsdb.sql.ir.relational import (
     SubQuery,
     SubQueryKind,
     filler,
+    quantified,
     sub_query,
 )
-from dsdb.sql.ir.rewriting import column_names, find_relations, has_query, relations_in, scalars_in, transformed, with_scalars_rewritten
-from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_of, conjunction, conjuncts_of
+from dsdb.sql.ir.rewriting import (
+    column_names,
+    find_relations,
+    has_query,
+    relations_in,
+    rewritten,
+    scalars_in,
+    transformed,
+    with_scalars_rewritten,
+)
+from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, call_of, column, column_of, conjunction, conjuncts_of
 from dsdb.sql.ir.sharing import stays_small
-from dsdb.sql.plan.rewrites.context import Context
+from dsdb.sql.plan.rewrites.context import Context, have_one_equality
+from dsdb.sql.plan.rewrites.filters import make_joins_inner
 from dsdb.sql.types.sql_type import BOOL
 
 with deferrable_imports():
@@ -87,6 +98,26 @@ def _materialised(cte: CommonTable) -> CommonTable:
     return cte if cte.is_materialized or cte.recursion else replace(cte, is_materialized=True)
 
 
+def unpack_arrays(node: Relational, context: Context) -> Relational:
+    """Compare a value with the rows of a query, not with an array of them.  That may become a join, and DuckDB hashes the rows.
+
+    WHERE a = ANY (ARRAY(SELECT x FROM t))     ─▶   WHERE a IN (SELECT x FROM t)
+    """
+
+    def unpacked(part: Scalar) -> Scalar | None:
+        rows = part.operands[1] if call_of(part) == "=ANY(any,anyarray)" else None
+        if not isinstance(rows, SubQuery) or rows.kind is not SubQueryKind.ARRAY or context.must_run_once(rows.query):
+            return part if isinstance(part, SubQuery) else None
+        value, item = part.operands[0], rows.type.element
+        if item is None or has_volatile(value) or not have_one_equality(value.type, item) or item.is_row:
+            return None
+        return quantified(value, Comparator.EQ, sub_query(SubQueryKind.ANY, rows.query, item))
+
+    if not isinstance(node, Select) or not has_query(node.where):
+        return node
+    return context.with_conditions(node, lambda conditions: [rewritten(each, unpacked) for each in conditions])
+
+
 def join_compared_rows(node: Relational, context: Context) -> Relational:
     """Join the query with whose only row a row is compared.  Its values may then narrow a key.
 
@@ -125,19 +156,23 @@ def merge_sub_queries(node: Relational, context: Context) -> Relational:
     # The items before a right or full join may be extended by NULLs.
     select, at = node, max([at for at, join in enumerate(node.joins, 1) if join.side.extends_left], default=0)
     while at < len(select.items):
-        merged = _merged(select, at)
+        merged = _merged(select, at, context)
         select, at = (select, at + 1) if merged is None else (merged, at)
     return select
 
 
-def _merged(select: Select, at: int) -> Select | None:
+def _merged(select: Select, at: int, context: Context) -> Select | None:
     """Return a SELECT with the FROM of one of its items in place of that; None if this may change the answer, or make a cross join."""
     joins = [Join(select.items[0]), *select.joins]
     item, side, on = joins[at]
-    inner = item.query if isinstance(item, Derived) and side is JoinSide.INNER else None
+    inner = make_joins_inner(item.query, context) if isinstance(item, Derived) and side is JoinSide.INNER else None
     if not isinstance(inner, Select) or inner.first is None or not inner.is_plain or is_grouped(inner) or window_calls(*inner.values):
         return None
-    if has_volatile(inner) or has_effects(inner) or any(join.side.extends_left or (at and join.side.extends_right) for join in inner.joins):
+    if has_volatile(inner) or has_effects(inner) or (at and any(join.side.extends_left for join in inner.joins)):
+        return None
+    # The conditions of a later item with a left join must go to WHERE.  Only a LATERAL one gains by that.
+    has_left_join = any(join.side.extends_right for join in inner.joins)
+    if at and has_left_join and not _is_lateral(select, inner):
         return None
     used = column_names([*select.scalars(), *select.items[at + 1 :]])
     renamed = {name: value for name, value in inner.outputs if name in used}
@@ -149,10 +184,10 @@ def _merged(select: Select, at: int) -> Select | None:
     if not are_columns and not stays_small(scalars_in(select), renamed):
         return None
     own, where = [Join(inner.first), *inner.joins], select.where
-    if at:
+    if at and not has_left_join:
         own[-1] = own[-1]._replace(on=conjunction([*conjuncts_of(own[-1].on), *conjuncts_of(inner.where), *conjuncts_of(on)]))
     else:
-        where = conjunction([*conjuncts_of(inner.where), *conjuncts_of(where)])
+        where = conjunction([*conjuncts_of(inner.where), *conjuncts_of(on), *conjuncts_of(where)])
     first, *later = [*joins[:at], *own, *joins[at + 1 :]]
 
     def rename(part: Scalar) -> Scalar | None:
@@ -161,9 +196,13 @@ def _merged(select: Select, at: int) -> Select | None:
     return with_scalars_rewritten(replace(select, first=first.item, joins=tuple(later), where=where), rename)
 
 
+def _is_lateral(select: Select, inner: Select) -> bool:
+    return not set(select.item_columns).isdisjoint(column_names([inner]).difference(inner.columns))
+
+
 def _may_substitute(select: Select, inner: Select, values: Iterable[Scalar]) -> bool:
     """Tell whether a SELECT should compute the outputs of an item itself.  Only a LATERAL one gains by that, for it cannot begin a join."""
-    if select.group or select.locks or set(select.item_columns).isdisjoint(column_names([inner]).difference(inner.columns)):
+    if select.group or select.locks or not _is_lateral(select, inner):
         return False
     # In a sub-query, an aggregate belongs to the query whose columns it names.  DuckDB takes no constant as a sort key.
     is_nested = not set(inner.columns).isdisjoint(column_names(select.sub_queries))

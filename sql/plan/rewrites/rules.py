@@ -32,6 +32,7 @@ from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_contradictions
 from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
 from dsdb.sql.plan.rewrites.filters import (
+    drop_pinned_keys,
     filter_common_tables,
     imply_equalities,
     imply_in_sub_queries,
@@ -39,10 +40,16 @@ from dsdb.sql.plan.rewrites.filters import (
     make_joins_inner,
     push_filters,
 )
-from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries
+from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries, unpack_arrays
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
 from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
-from dsdb.sql.plan.rewrites.unused import remove_unused_clauses, remove_unused_columns, remove_unused_joins
+from dsdb.sql.plan.rewrites.unused import (
+    compare_with_extremes,
+    inline_values,
+    remove_unused_clauses,
+    remove_unused_columns,
+    remove_unused_joins,
+)
 from dsdb.sql.types.sql_type import BOOL
 
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
@@ -56,6 +63,8 @@ RULES: Sequence[tuple[Rule, int]] = (
     # First, so that the other rules see all tables and conditions of a block together.
     (inline_common_tables, _WITH),
     (filter_common_tables, _WITH),
+    (inline_values, _SUB_QUERIES),
+    (unpack_arrays, _SUB_QUERIES),
     (join_compared_rows, _SUB_QUERIES),
     (merge_sub_queries, _DERIVED),
     # Before the normal form, which the remaining branch of a CASE then gets too.
@@ -69,8 +78,10 @@ RULES: Sequence[tuple[Rule, int]] = (
     (make_joins_inner, _JOINS),
     (derive_from_disjunctions, _CLAUSES),
     (imply_equalities, _JOINS),
+    (drop_pinned_keys, _JOINS),
     (push_filters, _JOINS | _CLAUSES),
     (remove_unused_clauses, _SUB_QUERIES),
+    (compare_with_extremes, _SUB_QUERIES),
     # After the conditions of this block have reached their tables, and before those of its sub-queries do.
     (imply_in_sub_queries, _SUB_QUERIES),
     # They use the conditions that had to stay.

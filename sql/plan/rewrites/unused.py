@@ -1,13 +1,14 @@
-"""The rules that remove what a query does not need: a clause, a join, or a column."""
+"""The rules that remove what a query does not need: a clause, a sub-query, a join, or a column."""
 
 from collections.abc import Mapping, Set
 from dataclasses import replace
 from typing import Any
 
+from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped
+from dsdb.sql.ir.properties import group_aggregates, has_effects, has_volatile, is_grouped
 from dsdb.sql.ir.relational import (
     Compound,
     Derived,
@@ -23,28 +24,43 @@ from dsdb.sql.ir.relational import (
     SubQueryKind,
     TableInput,
     filler,
+    sub_query,
 )
 from dsdb.sql.ir.rewriting import column_names, columns_in, rewritten, with_own_scalars
 from dsdb.sql.ir.scalars import (
+    MIRRORED,
+    AggregateCall,
     Cast,
     ColumnRef,
     Comparator,
+    Comparison,
     Constant,
+    Parameter,
     Scalar,
+    SortKey,
+    case_of,
+    coalesce_of,
     column_for,
     column_of,
     comparator_of,
+    comparison,
     conjuncts_of,
+    constant,
+    negated,
+    null_test,
     sorted_values,
 )
-from dsdb.sql.plan.rewrites.context import Context, group_columns
+from dsdb.sql.plan.rewrites.context import Context, group_columns, have_one_equality
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
+from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 
 def remove_unused_clauses(node: Relational, context: Context) -> Relational:
-    """Remove the clauses of a sub-query that cannot change the result of EXISTS, IN, ANY or ALL.  It may then become a join.
+    """Remove the clauses of a sub-query that cannot change the result of EXISTS, IN, ANY, ALL or a count.  It may then become a join.
 
     EXISTS (SELECT DISTINCT x FROM t WHERE … ORDER BY x LIMIT 5)     ─▶   EXISTS (SELECT FROM t WHERE …)
+    EXISTS (SELECT count(*) FROM t WHERE …)                          ─▶   true
+    (SELECT count(*) FROM (SELECT … ORDER BY x LIMIT 1) q)           ─▶   CASE WHEN EXISTS (SELECT …) THEN 1 ELSE 0 END
     a IN (SELECT x FROM t ORDER BY y)                                ─▶   a IN (SELECT x FROM t)
     """
 
@@ -54,12 +70,34 @@ def remove_unused_clauses(node: Relational, context: Context) -> Relational:
         query = part.query
         if not isinstance(query, Select) or has_volatile(query) or has_effects(query):
             return part
+        if part.kind is SubQueryKind.VALUE and (counted := _counted_row(query)) is not None:
+            exists = sub_query(SubQueryKind.EXISTS, _only_existence(counted, context), BOOL)
+            return case_of([(exists, constant(1, BIGINT))], constant(0, BIGINT), BIGINT)
         if part.kind is SubQueryKind.EXISTS:
-            return part.with_query(_only_existence(query, context))
+            is_true = _is_one_group(query, context) and not query.counts
+            return constant(True, BOOL) if is_true else part.with_query(_only_existence(query, context))
         is_unordered = part.kind in (SubQueryKind.ANY, SubQueryKind.ALL) and not (query.counts or query.distinct_on)
         return part.with_query(replace(query, order=())) if query.order and is_unordered and not is_grouped(query) else part
 
     return with_own_scalars(node, lambda scalar: rewritten(scalar, simplified)) if node.sub_queries else node
+
+
+def _counted_row(select: Select) -> Select | None:
+    """Return the query with LIMIT 1 of which a SELECT only counts the rows; None for another SELECT."""
+    rows = select.first.query if isinstance(select.first, Derived) and select.is_plain and not (select.joins or select.where) else None
+    if not isinstance(rows, Select) or not isinstance(rows.limit, Constant) or rows.limit.value != 1:
+        return None
+    count = select.values[0]
+    is_count = isinstance(count, AggregateCall) and count.name == "count" and not count.operands and count.over is None
+    return rows if is_count else None
+
+
+def _is_one_group(select: Select, context: Context) -> bool:
+    """Tell whether a SELECT has aggregates of all its rows, and so one row before its LIMIT.  Nobody notices if it does not run."""
+    if select.group or select.having or select.ctes or not (aggregates := group_aggregates(*select.results)):
+        return False
+    # An aggregate of outer columns belongs to the outer query.
+    return column_names(aggregates).issubset(select.item_columns) and not context.must_run_once(select)
 
 
 def _only_existence(select: Select, context: Context) -> Select:
@@ -77,6 +115,77 @@ def _only_existence(select: Select, context: Context) -> Select:
             return select
     rows = replace(select.only_rows(filler(context.new_name("exists"))), ctes=select.ctes)
     return replace(rows, group=select.group, having=select.having) if select.having else rows
+
+
+def inline_values(node: Relational, context: Context) -> Relational:
+    """Replace a sub-query of a condition that only selects a constant or a parameter.  Estimates and spans then see the value.
+
+    WHERE id > (SELECT $1)     ─▶   WHERE id > $1
+    """
+
+    def inlined(part: Scalar) -> Scalar | None:
+        if not isinstance(part, SubQuery):
+            return None
+        query = part.query
+        if part.kind is not SubQueryKind.VALUE or not isinstance(query, Select) or query.first or query.where or not query.is_plain:
+            return part
+        return value if isinstance(value := query.values[0], Constant | Parameter) and value.type == part.type else part
+
+    return context.with_conditions(node, lambda conditions: [rewritten(each, inlined) for each in conditions])
+
+
+def compare_with_extremes(node: Relational, context: Context) -> Relational:
+    """Replace an EXISTS that only bounds an indexed column by a comparison with that column's least or greatest value.
+
+    EXISTS (SELECT FROM t WHERE t.at < a.at)     ─▶   (SELECT at FROM t WHERE at IS NOT NULL ORDER BY at LIMIT 1) < a.at
+
+    The sub-query then runs once.  Otherwise the row executor looks up each outer row, and DuckDB compares all pairs of rows.
+    """
+
+    def compared(part: Scalar) -> Scalar | None:
+        if not isinstance(part, SubQuery):
+            return None
+        test = _with_extreme(part, context)
+        return part if test is None else coalesce_of([test, constant(False, BOOL)], BOOL)
+
+    # In a conjunct, NULL is as good as false.
+    node = context.with_conditions(node, lambda conditions: [_with_extreme(each, context) or each for each in conditions])
+    return with_own_scalars(node, lambda scalar: rewritten(scalar, compared))
+
+
+def _with_extreme(exists: Scalar, context: Context) -> Scalar | None:
+    """Return the comparison that is true exactly if such an EXISTS is; None for any other scalar."""
+    query = exists.query if isinstance(exists, SubQuery) and exists.kind is SubQueryKind.EXISTS else None
+    if not isinstance(query, Select) or not isinstance(query.first, TableInput) or query.joins or not query.is_plain or is_grouped(query):
+        return None
+    source, bound = context.filterable(query.first), query.where
+    if source is None or source.conditions() or not isinstance(bound, Comparison) or context.must_run_once(query):
+        return None
+    if bound.operator is Comparator.EQ or bound.operator not in MIRRORED:
+        return None
+    is_mirrored = column_of(bound.operands[1]) in source.positions
+    operator, (own, outer) = (MIRRORED[bound.operator], bound.operands[::-1]) if is_mirrored else (bound.operator, bound.operands)
+    if not (isinstance(own, ColumnRef) and isinstance(outer, ColumnRef)) or outer.name in source.positions:
+        return None
+    if own.type.is_row or not have_one_equality(own.type, outer.type) or not _leads_index(source, own.name, context):
+        return None
+    is_greatest, output = operator in (Comparator.GT, Comparator.GE), Output(context.new_name("extreme"), own)
+    order = SortKey(own, is_greatest, nulls_first=is_greatest)
+    # Like an index, a constraint may be younger than the rows that the statement reads.
+    has_nulls = source.table.columns[source.positions[own.name]].nullable or not context.uses_indexes
+    first = Select((output,), query.first, where=negated(null_test(own)) if has_nulls else None, order=(order,), limit=constant(1, BIGINT))
+    context.types[output.name] = own.type
+    return comparison(operator, sub_query(SubQueryKind.VALUE, first, own.type), outer)
+
+
+def _leads_index(source: BaseSource, name: str, context: Context) -> bool:
+    """Tell whether the primary key or an index of all rows begins with a column."""
+    if name not in source.positions or source.tree is not None:
+        return False
+    table = source.table
+    indexes = [each for each in table.indexes if context.uses_indexes and each.predicate is None and each.state is IndexState.PUBLIC]
+    firsts = [each.columns[0].column_id for each in (table.primary, *indexes) if each.is_valid and not (each.method or each.buckets)]
+    return table.columns[source.positions[name]].column_id in firsts
 
 
 def remove_unused_joins(node: Relational, context: Context) -> Relational:
@@ -131,6 +240,7 @@ def remove_unused_columns(node: Relational, context: Context) -> Relational:
     """Remove the outputs of a query in FROM that nothing uses.  An index may then have all columns, and a join may become unused.
 
     SELECT id FROM (SELECT id, upper(name) FROM t) v     ─▶   SELECT id FROM (SELECT id FROM t) v
+    SELECT 1 FROM (SELECT count(*) FROM t) v             ─▶   SELECT 1 FROM (SELECT) v
     """
     if not isinstance(node, Select) or node.is_star or Derived not in map(type, node.items):
         return node
@@ -141,6 +251,8 @@ def remove_unused_columns(node: Relational, context: Context) -> Relational:
         if isinstance(item, Derived):
             wanted = used | {name: each for later in named[at + 1 :] for name, each in later.items()}
             query = _with_only(item.query, {name: wanted[name] for name in item.columns if name in wanted})
+            if isinstance(query, Select) and wanted.keys().isdisjoint(item.columns) and _is_one_group(query, context):
+                query = Select(filler(f"no_{query.columns[0]}"), limit=query.limit, offset=query.offset)
             items[at] = item if query is item.query else replace(item, query=query)
     return node if all(new is old for new, old in zip(items, node.items)) else node.with_items(items)
 

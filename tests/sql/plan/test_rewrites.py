@@ -30,6 +30,21 @@ LISTS = ("RULES", "RULES_AFTERWARDS")
 NAMES = list(dict.fromkeys(rule.__name__ for order in LISTS for rule, _ in getattr(rules, order)))
 
 EFFECTS = [
+    (
+        "drop_pinned_keys",
+        "rows",
+        "SELECT p.id FROM users u JOIN posts p ON p.tenant = u.tenant WHERE p.tenant = 2 ORDER BY u.tenant, p.stars, u.id",
+        "Sort Key: p.stars",
+    ),
+    ("inline_values", "rows", "SELECT id FROM posts WHERE author = (SELECT 3)", "(author = 3)"),
+    ("unpack_arrays", "rows", "SELECT id FROM posts WHERE stars = ANY (ARRAY(SELECT size FROM tasks))", "Unique"),
+    ("compare_with_extremes", "rows", "SELECT id, EXISTS (SELECT FROM posts WHERE author < u.id) FROM users u", "InitPlan"),
+    (
+        "make_joins_inner",
+        "rows",
+        "SELECT p.id FROM posts p FULL JOIN users u ON u.id = p.stars WHERE EXISTS (SELECT FROM tasks WHERE owner = u.tenant)",
+        "Left Join",
+    ),
     ("use_not_null", "rows", "SELECT id FROM tasks WHERE size IS NULL OR size > 11", "Cond: (size > 11)"),
     ("use_not_null", "rows", "SELECT id FROM tasks WHERE size IS DISTINCT FROM 3 AND owner IS DISTINCT FROM 3", "(size <> 3)"),
     (
@@ -227,12 +242,47 @@ TRAPS = [
     "SELECT id FROM posts WHERE (author, id) > (SELECT author, id FROM posts WHERE id = 23)",
     "SELECT id FROM posts WHERE (author, id) <> (SELECT author, id FROM posts WHERE id = 0)",
     "SELECT u.id FROM users u LEFT JOIN posts p ON p.id = u.id WHERE (p.stars, u.tenant) = (SELECT max(stars), min(tenant) FROM posts)",
+    # Sub-queries that need less than they say.
+    "SELECT id FROM posts WHERE author = (SELECT 3) OR stars > (SELECT NULL::int) OR id = (SELECT 7 WHERE false)",
+    "SELECT id FROM users WHERE tenant = ANY (ARRAY(SELECT owner FROM tasks))",
+    "SELECT id FROM users WHERE NOT id = ANY (ARRAY(SELECT owner FROM tasks))",
+    "SELECT id FROM users u WHERE NOT tenant = ANY (ARRAY(SELECT owner FROM tasks WHERE owner > u.id ORDER BY id LIMIT 2))",
+    *[
+        f"SELECT id, {exists} FROM users u WHERE {negation} {exists} OR id < 9"
+        for bound in ("tenant < u.tenant", "tenant <= u.tenant", "u.tenant < tenant", "author >= u.id + 9", "u.id <= author")
+        for exists in [f"EXISTS (SELECT FROM posts WHERE {bound} ORDER BY id LIMIT 1)"]
+        for negation in ("", "NOT")
+    ],
+    "SELECT id FROM users u WHERE EXISTS (SELECT FROM posts WHERE tenant > u.tenant)",
+    "SELECT id FROM users u WHERE NOT EXISTS (SELECT FROM users WHERE name > u.name)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT FROM posts WHERE tenant > u.tenant AND id = 2)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT count(*) FROM posts WHERE id = -u.id)",
+    "SELECT id FROM users u WHERE EXISTS (SELECT count(*) FROM posts WHERE id = u.id OFFSET 1)",
+    "SELECT count(*) FROM (SELECT max(id) FROM posts WHERE id < 0) a, (SELECT 1 FROM (SELECT min(id) FROM users) b) c",
+    "SELECT count(*) FROM (SELECT max(id) FROM posts LIMIT 0) a",
+    "SELECT count(*) FROM (SELECT max(id) FROM posts HAVING max(id) < 0) a",
+    "SELECT p.id FROM posts p LEFT JOIN users u ON u.id = p.author WHERE EXISTS (SELECT FROM tasks WHERE size = u.id)",
+    "SELECT p.id FROM posts p LEFT JOIN users u ON u.id = p.author WHERE NOT EXISTS (SELECT FROM tasks WHERE size = u.id)",
+    "SELECT p.id FROM posts p LEFT JOIN users u ON u.id = p.author WHERE EXISTS (SELECT max(id) FROM tasks WHERE size = u.id)",
+    "SELECT p.id FROM posts p LEFT JOIN users u ON u.id = p.author WHERE EXISTS (SELECT FROM tasks WHERE size = u.id OR id = p.id)",
+    *[
+        f"SELECT id, (SELECT {count} FROM (SELECT owner FROM tasks WHERE size > u.id ORDER BY size, id {limit}) q) FROM users u"
+        for count in ("count(*)", "count(owner)", "count(*) FILTER (WHERE owner > 0)")
+        for limit in ("LIMIT 1", "LIMIT 1 OFFSET 5", "LIMIT 2")
+    ],
+    "SELECT * FROM (SELECT p.id, u.name FROM posts p FULL JOIN users u ON u.id = p.id + 9 WHERE p.stars IS DISTINCT FROM 1) v "
+    "LEFT JOIN tasks t ON t.id = v.id WHERE v.name IS NULL OR v.id IS NULL OR v.id < 3",
+    "SELECT u.id, (SELECT count(*) FROM (SELECT t.id FROM tasks t FULL JOIN posts p ON p.id = t.owner) v WHERE v.id = u.id) FROM users u",
     # NULLs that a partial index lacks.
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",
     "SELECT id FROM users WHERE id NOT IN (SELECT owner FROM tasks)",
     "SELECT id, id IN (SELECT owner FROM tasks) FROM users",
+    "SELECT u.id, p.id FROM users u LEFT JOIN posts p ON p.author = u.id AND p.stars = 2 ORDER BY p.stars, u.id, p.id LIMIT 9",
+    "SELECT u.tenant AS k, p.id FROM users u JOIN posts p ON p.author = u.id WHERE u.tenant = 2 ORDER BY k DESC, p.id LIMIT 3",
     # Parts of an OR, and LATERAL.
+    "SELECT u.id, s.*, k.id FROM users u JOIN LATERAL (SELECT p.id, t.state FROM posts p LEFT JOIN tasks t ON t.id = p.id + u.id "
+    "WHERE p.author = u.id AND t.state IS DISTINCT FROM 'open') s ON s.id > 4 LEFT JOIN tasks k ON k.owner = s.id - 26",
     "SELECT * FROM totals WHERE author = 3 OR n = 2",
     "SELECT id, place FROM ranked WHERE (author = 3 AND stars = 3) OR (author IS NULL AND place = 2)",
     "SELECT u.id, k FROM users u LEFT JOIN LATERAL (SELECT coalesce(stars, 0) + u.id AS k FROM posts WHERE id = u.id * 9) p ON true",
