@@ -106,17 +106,22 @@ class Arguments(NamedTuple):
 class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """A sub-query in an expression.
 
-    comparison: of ANY and ALL, over the columns `left` and `right`.  is_constant: it has the same value in the whole statement.
-    is_memoised: it reads no stored table, and has the same value whenever it has the same arguments.
+    comparison: of ANY and ALL, over the columns `left` and `right`.  is_closed: only its arguments change within the statement.
+    is_memoised: it has the same rows whenever it has the same parameters.
     """
 
     kind: SubQueryKind
     plan: Operator
     arguments: Arguments
-    is_constant: bool
+    is_closed: bool
     has_effects: bool
     is_memoised: bool = False
     comparison: Scalar | None = None
+
+    @property
+    def is_constant(self) -> bool:
+        """Whether it has the same value in the whole statement."""
+        return self.is_closed and not self.arguments.columns
 
 
 # ---- Sources ----
@@ -308,6 +313,8 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     budget: int
     duckdb_runs: int
     """How many first runs go to DuckDB at once, because the rows are expected to cost more than the budget."""
+    may_end_early: bool = False
+    """Whether the rows get a short trial before these runs, because the costly part follows an input that may well be empty."""
 
     @property
     def is_unlikely(self) -> bool:
@@ -533,6 +540,8 @@ class NestedLoop(Unary, frozen=True, kw_only=True, eq=False):
     arguments: Arguments
     kind: JoinKind
     has_effects: bool
+    is_memoised: bool = False
+    """As in `Subplan`."""
 
 
 class HashJoin(Unary, frozen=True, kw_only=True, eq=False):

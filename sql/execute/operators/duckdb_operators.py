@@ -76,6 +76,7 @@ class Trials:
         self._is_unlikely = adaptive.is_unlikely
         self.duckdb_runs = adaptive.duckdb_runs
         """How many of the next runs go straight to DuckDB."""
+        self._may_end_early = adaptive.may_end_early
         self._failures = 0
         """Tries that have failed since the last success."""
         self._repeats, self._failed_parameters = 0, 0
@@ -88,7 +89,8 @@ class Trials:
 
     async def rows(self, run: Run) -> list[Row] | None:
         """Return the query's rows, or None if DuckDB must run it."""
-        if self.duckdb_runs:
+        is_probe, self._may_end_early = self._may_end_early, False
+        if self.duckdb_runs and not is_probe:
             self.duckdb_runs -= 1
             if self.duckdb_runs >= self._repeats or _hash_of_parameters(run) == self._failed_parameters:
                 return None
@@ -96,13 +98,16 @@ class Trials:
         budget = self._budget
         if self._is_unlikely:
             budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, DUCKDB_COST), budget)
-        trial = run.with_budget(budget)
+        trial = run.with_budget(DUCKDB_COST if is_probe else budget)
         try:
             rows = await self._rows_of(trial, ALL)
         except InfiniteFieldError:
             raise  # DuckDB would fail too, perhaps too late to run the statement again
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError) as error:
             clear_frames(error)
+            if is_probe:
+                self.duckdb_runs -= 1
+                return None
             # DuckDB can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures = min(self._failures + 1, DUCKDB_RUNS_MAX.bit_length())
             runs = min(2**self._failures - (0 if self._is_unlikely else 2), DUCKDB_RUNS_MAX)
@@ -110,7 +115,7 @@ class Trials:
             self.duckdb_runs = max(runs, REPEATED_RUNS if is_repeatable else 0)
             self._repeats, self._failed_parameters = self.duckdb_runs - runs, _hash_of_parameters(run) if is_repeatable else 0
             return None
-        self._failures, self._is_unlikely = 0, False
+        self._failures, self._is_unlikely, self.duckdb_runs = 0, False, 0 if is_probe else self.duckdb_runs
         run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
         return rows
 

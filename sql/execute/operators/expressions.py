@@ -33,14 +33,15 @@ from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Let, Or, Scalar, column, comparator_of
 from dsdb.sql.ir.sharing import free_let_values
 from dsdb.sql.plan.operators import PlannedQuery, Subplan, subplans_in
-from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
+from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.python.vector_functions import VectorFunction
-from dsdb.sql.resources.worker_thread import BYTES_MAX, is_statement_heavy
+from dsdb.sql.resources.worker_thread import BYTES_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source, tuple_of
 
 with deferrable_imports():
     from dsdb.sql.duckdb.runtime.python_vectors import call_for_rows
+    from dsdb.sql.execute.operators.memo import inner_rows_of
     from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
@@ -48,11 +49,6 @@ Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 
 ROUTINE_COST = 10
 """The least work of a call of a user's function, as `Meter` counts it."""
-MEMOISED_MAX = 256
-MEMOISED_ROWS_MAX = 32
-"""A statement keeps so many results of a sub-query, each made of at most so many rows."""
-_PLAIN = frozenset({int, str, bool, type(None)})
-"""Types of datums that are the same if they are equal."""
 _ROWS_NEEDED = {SubQueryKind.EXISTS: 1, SubQueryKind.VALUE: 2}
 _RESULTS = "results of calls"
 """A further column of the row, with a dict, for a scalar that has copies of a call or of a volatile sub-query."""
@@ -215,6 +211,7 @@ def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
     rows_of, wanted = compile_.rows(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
     names, after = subplan.arguments
     result_of, look_up = _result_of(subplan), compile_direct_lookup(subplan.plan, after, compile_)
+    inner_rows = inner_rows_of(rows_of, after, is_memoised=subplan.is_memoised, is_closed=subplan.is_closed)
 
     async def computed(run: Run) -> Any:
         return result_of(await rows_of(run, wanted))
@@ -223,16 +220,8 @@ def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
         if names:
             if look_up is not None and (found := await look_up(given, run)) is not None:
                 return result_of(found)
-            known = run.shared.setdefault(subplan, {}) if subplan.is_memoised and _PLAIN.issuperset(map(type, given)) else None
-            if known is not None and given in known:
-                return known[given]
-            if run.meter.spend(int(RUN_COST)):
-                await run.pause()
-            value = result_of(rows := await rows_of(run.with_arguments(given, after), wanted))
-            if known is not None and len(known) < MEMOISED_MAX and len(rows) <= MEMOISED_ROWS_MAX and not is_statement_heavy():
-                known[given] = value
-            return value
-        cache = run.shared if subplan.is_constant else run.local
+            return result_of(await inner_rows(given, run, wanted))
+        cache = run.shared if subplan.is_closed else run.local
         if result not in cache:
             await fill_once(cache, result, run, lambda: computed(run))
         return cache[result]

@@ -29,7 +29,7 @@ from dsdb.sql.execute.operators.row_loops import (
     project_step,
     simplified,
 )
-from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Collected, Consumer, Producer, Run, collect, give
+from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader
 from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
 from dsdb.sql.functions.casts import comparison_key
@@ -45,6 +45,7 @@ from dsdb.storage.python_source import Source
 from dsdb.storage.wanted_columns import WantedColumns
 
 with deferrable_imports():
+    from dsdb.sql.execute.operators.memo import inner_rows_of
     from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 
 MATCHES_MIN = 128
@@ -193,18 +194,20 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
     arguments = picker([positions[name] for name in names])
     unmatched: list[Row] = [(None,) * len(join.inner.columns)] if join.kind is JoinKind.LEFT else []
     look_up = compile_direct_lookup(join.inner, after, compile_)
+    inner_rows = inner_rows_of(partial(collect, inner), after, is_memoised=join.is_memoised)
 
     async def matches(most: int, row: Row, run: Run) -> list[Row] | None:
         """Join one row; None if its matches may exceed the limit."""
-        others = Collected(most)
-        await inner(run.with_arguments(arguments(row), after), others.take, most)
-        return None if len(others.rows) >= most else [row + other for other in others.rows or unmatched]
+        others = await inner_rows(arguments(row), run, most)
+        return None if len(others) >= most else [row + other for other in others or unmatched]
 
     async def matches_of_all(rows: Sequence[Row], run: Run, most: int) -> Sequence[list[Row] | None]:
         if look_up is None:
             return await for_each(rows, run, partial(matches, most))
         found: list[list[Row] | None] = []
         for row in rows:
+            if run.meter.spend(int(RUN_COST)):
+                await run.pause()
             others = await look_up(arguments(row), run)
             found.append(None if others is None else [row + other for other in others or unmatched])
         return found
@@ -212,6 +215,8 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
     async def stream(row: Row, run: Run, consume: Consumer, wanted: int) -> int:
         """Join one row.  The inner plan can then stop as soon as the consumer has enough."""
         is_matched = False
+        if run.meter.spend(int(RUN_COST)):
+            await run.pause()
 
         def take(others: Sequence[Row]) -> Awaitable[int]:
             nonlocal is_matched
@@ -225,8 +230,6 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
         width = 1 if join.has_effects or join.inner.estimate.rows > 2 * wanted else RUNS_MAX
         for at in range(0, len(rows), width):
             part = rows[at : at + width]
-            if run.meter.spend(int(len(part) * RUN_COST)):
-                await run.pause()
             found = [None] if len(part) == 1 else await matches_of_all(part, run, max(wanted, MATCHES_MIN))
             joined: list[Row] = []
             for row, own in zip(part, found):
@@ -245,16 +248,15 @@ def _compile_filtering_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
     """Compile a semi- or anti-join that looks for the first match of many rows in lockstep."""
     first_rows, positions, (names, after) = compile_.rows(join.inner), positions_of(join.source.columns), join.arguments
     arguments, keeps_matched = picker([positions[name] for name in names]), join.kind is JoinKind.SEMI
+    inner_rows = inner_rows_of(first_rows, after, is_memoised=join.is_memoised)
 
     async def is_kept(row: Row, run: Run) -> bool:
-        return bool(await first_rows(run.with_arguments(arguments(row), after), 1)) is keeps_matched
+        return bool(await inner_rows(arguments(row), run, 1)) is keeps_matched
 
     async def produce(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
         at = 0
         while at < len(rows) and wanted > 0:
             part = rows[at : at + RUNS_MAX]
-            if run.meter.spend(int(len(part) * RUN_COST)):
-                await run.pause()
             at, wanted = at + len(part), await give([*compress(part, await for_each(part, run, is_kept))], run, consume, wanted)
         return wanted
 

@@ -26,16 +26,18 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.execute.operators.batching import Lockstep
+from dsdb.sql.execute.operators.batching import Lockstep, in_step
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Convert, Keep, write_conditions
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import Step, filtering, through
 from dsdb.sql.ir.evaluate import ScalarWriter
+from dsdb.sql.ir.scalars import Comparator, comparator_of
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
-from dsdb.sql.plan.tree.scans import BYTES_OF_ROW, LOOKUP_COST, SKIP_COST
+from dsdb.sql.plan.tree.scalars import is_correlated
+from dsdb.sql.plan.tree.scans import BYTES_OF_ROW, LOOKUP_COST, SKIP_COST, SPAN_COST
 from dsdb.sql.ports.transactions import LockStrength, SpanScan
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.session.context.counts import ScanCounter
@@ -52,6 +54,7 @@ with deferrable_imports():
     from dsdb.sql.execute.operators.inverted_search import InvertedSearch
     from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
     from dsdb.sql.execute.operators.nearest import compile_nearest
+    from dsdb.sql.execute.operators.neighbours import Neighbours
 
 FILTERED_ROWS_MIN = 32
 """A scan whose conditions keep few rows reads at least this many at first."""
@@ -173,6 +176,12 @@ def _counter_of(scan: Scan) -> ScanCounter:
     return ScanCounter(scan.table, [scan.table.primary] if scan.access.is_narrowed or scan.is_ordered else ())
 
 
+def _finds_neighbours(scan: Scan) -> bool:
+    """Tell whether outer rows decide only where a scan begins."""
+    outer = [each for each in scan.access.taken if is_correlated(each)]
+    return scan.access.has_one_span and len(outer) == 1 and comparator_of(outer[0]) is not Comparator.EQ
+
+
 class ScanReader:
     """The reads of a scan, which its generated code calls."""
 
@@ -197,6 +206,7 @@ class ScanReader:
         self._is_reversed = has_several and scan.is_backwards and not self._is_merged
         self.finds_at_once = not (access.has_array or access.skipped is not None or self._is_merged or self._is_reversed)
         """Whether `find` does all that `located` does for a light run."""
+        self._neighbours = Neighbours(self.fitting, count_read) if scan.first_rows and _finds_neighbours(scan) else None
         self._read_positions, self._read_columns = wanted - carried, codec.layout.columns
         self.rows_max = self._expected_rows_max = 0 if codec.detachable and of_key is None else ALL
         """Rows that a request may ask for without `fitting`, and those that fit into a batch by the statistics; 0 before the first run."""
@@ -319,11 +329,12 @@ class ScanReader:
     async def read(self, spans: Sequence[Span], limit: int, run: Run, only_keys: bool = False) -> Sequence[Pairs]:
         """Read the first rows or entries of each span."""
         only_keys = only_keys or self.stored_of is _key_of or self._key_bytes > 0
-        found = await run.reader.scan_many([SpanScan(span, limit, self.scan.is_backwards, only_keys, self.wanted) for span in spans])
+        scans = [SpanScan(span, limit, self.scan.is_backwards, only_keys, self.wanted) for span in spans]
+        found = await (run.reader.scan_many(scans) if self._neighbours is None else in_step(self._neighbours.read, scans, run))
         count = sum(map(len, found))
         if self._count_read is not None:
             self._count_read(count)
-        if run.meter.spend(count + len(found) - 1):
+        if run.meter.spend(count + (len(found) - 1) * int(SPAN_COST)):
             await run.pause()
         return found
 

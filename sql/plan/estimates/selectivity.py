@@ -47,6 +47,7 @@ from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, ConstraintR
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.assumptions import Assumptions, Measure, is_variable
 from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError
+from dsdb.sql.statistics.gathering import SAMPLE_ROWS
 from dsdb.sql.statistics.table import TableStatistics, has_histogram
 from dsdb.storage.datum import Datum
 
@@ -66,6 +67,8 @@ FEW_ROWS = 50.0
 """One plan serves values whose rows differ by at most this ratio.  Fewer rows count as these."""
 _PARTS_MAX = 64
 """Of more values or branches, only so many are looked at."""
+_DIGITS = 8
+"""Characters that place a text between two others."""
 _TESTED_NODES_MAX = 200
 """A larger condition is not tested on the sample."""
 
@@ -298,7 +301,9 @@ class _ColumnValues:
         assert known is not None, "the caller has checked it"
         self._statistics, self._column, self._null_share = statistics, column, known.null_share
         self._common: dict[Any, float] = dict(statistics.common_of(layout))
-        self._rest = max(1 - known.null_share - sum(self._common.values()), 0.0)
+        # A sample may lack the rare values, such as those of a flag for work to do.  Queries ask for just these.
+        unseen = 0.5 / SAMPLE_ROWS if statistics.rows > SAMPLE_ROWS else 0.0
+        self._rest = max(1 - known.null_share - sum(self._common.values()), unseen)
         """Share of the rows with a value that is not common."""
         self._each = EQUAL_SHARE if known.distinct is None else self._rest / max(known.distinct - len(self._common), 1.0)
 
@@ -355,22 +360,30 @@ class _ColumnValues:
         place_of = bisect.bisect_right if is_inclusive else bisect.bisect_left
         place = place_of(bounds, value)
         if 0 < place < len(bounds):
-            part = (place - 1 + _part_between(bounds[place - 1], value, bounds[place])) / (len(bounds) - 1)
+            part = (place - 1 + self._part_between(bounds[place - 1], value, bounds[place])) / (len(bounds) - 1)
         else:
             part = float(place > 0)
         return shares[place_of(common, value)] + part * self._rest
 
+    @cached_property
+    def _alphabet(self) -> Sequence[Any]:
+        """The characters or bytes in the first places of the histogram's values, ascending."""
+        return sorted({part for each in self.histogram[:: len(self.histogram) // _PARTS_MAX + 1] for part in each[:_PARTS_MAX]})
 
-def _part_between(low: Any, value: Any, high: Any) -> float:
-    """Return where a value lies between two others, from 0 to 1."""
-    if isinstance(value, str | bytes):
-        texts = [each.encode() if isinstance(each, str) else each for each in (low, value, high)]
-        same = next((at for at, pair in enumerate(zip(texts[0], texts[2])) if pair[0] != pair[1]), len(texts[0]))
-        low, value, high = [int.from_bytes(each[same : same + 8].ljust(8, b"\0")) for each in texts]
-    elif isinstance(value, Decimal) or isinstance(low, Decimal):
-        low, value, high = float(low), float(value), float(high)
-    part = (value - low) / (high - low) if high > low else 0.5
-    return float(part) if 0 <= part <= 1 else 0.5
+    def _as_number(self, text: str | bytes) -> float:
+        """Read a text as a fraction whose digits are the column's alphabet.  So a prefix of a hexadecimal text has a 16th, not a 256th."""
+        base = max(len(self._alphabet), 2)
+        return sum(bisect.bisect_left(self._alphabet, part) / base**place for place, part in enumerate(text[:_DIGITS], 1))
+
+    def _part_between(self, low: Any, value: Any, high: Any) -> float:
+        """Return where a value lies between two others, from 0 to 1."""
+        if isinstance(value, str | bytes):
+            same = next((at for at, pair in enumerate(zip(low, high)) if pair[0] != pair[1]), len(low))
+            low, value, high = [self._as_number(each[same:]) for each in (low, value, high)]
+        elif isinstance(value, Decimal) or isinstance(low, Decimal):
+            low, value, high = float(low), float(value), float(high)
+        part = (value - low) / (high - low) if high > low else 0.5
+        return float(part) if 0 <= part <= 1 else 0.5
 
 
 def guessed_share(condition: Scalar, distinct_of: DistinctOf) -> float:

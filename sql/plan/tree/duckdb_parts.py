@@ -30,9 +30,11 @@ from dsdb.sql.ir.scalars import Call, ColumnRef, Comparator, Scalar, comparator_
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
     Adaptive,
+    Aggregate,
     DuckdbQuery,
     DuckdbStep,
     Estimate,
+    HashJoin,
     KeySearch,
     NestedLoop,
     Operator,
@@ -42,12 +44,13 @@ from dsdb.sql.plan.operators import (
     Scan,
     Subplan,
     Unary,
+    Values,
     VirtualScan,
     Window,
     walk_plan,
 )
 from dsdb.sql.plan.tree.scalars import is_correlated, is_immediate, projected
-from dsdb.sql.plan.tree.scans import NARROW_COLUMNS, WHOLE_TABLE_COST, key_columns, own_read
+from dsdb.sql.plan.tree.scans import NARROW_COLUMNS, WHOLE_TABLE_COST, cells_of_row, key_columns, own_read
 from dsdb.sql.plan.tree.scope import DuckdbOnlyError, Executor, OwnRead, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -70,8 +73,8 @@ DUCKDB_COLUMN_COST = 100.0
 """Cost of each column beyond those of a narrow row, however few the rows are."""
 DUCKDB_PARTITION_COST = 100.0
 """Cost of each further partition that DuckDB reads."""
-DUCKDB_KEY_COST = 30.0
-"""Cost of a row that DuckDB reads by its key."""
+DUCKDB_KEY_COST = 50.0
+"""Cost of a row that DuckDB reads by its key: some 150 µs, because scattered keys lie in different blocks."""
 DUCKDB_VIRTUAL_ROW_COST = 30
 """Cost of a row of a virtual table.  DuckDB needs all rows, converted to Arrow, and calls Python for functions of the catalogue."""
 SEARCHED_ROWS = 50
@@ -86,6 +89,8 @@ CORRELATED_ROWS_MAX = 100
 """DuckDB may find so many rows for each outer row.  With more, it should rather take the whole join."""
 FIRST_RUNS_MAX = 16
 """The more the rows are expected to exceed their budget, the later they are tried, but after so many runs at the latest."""
+PERHAPS_NO_ROWS = 5
+"""A part that is expected to give at most so many rows often gives none."""
 UNKNOWN = Estimate(1_000.0, 5.0 * DUCKDB_COST, 5.0 * DUCKDB_COST)
 """Of a query that only DuckDB can run."""
 
@@ -198,8 +203,25 @@ def adaptive(by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Sco
     excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_duckdb.pairs for scan in scans) else 1)
     duckdb_runs = 0 if excess <= 1 or _has_assumed_sizes(by_rows, scope) else min(math.ceil(excess), FIRST_RUNS_MAX)
     return Adaptive(
-        columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_duckdb=in_duckdb(), budget=budget, duckdb_runs=duckdb_runs
+        columns=by_rows.columns,
+        estimate=by_rows.estimate,
+        by_rows=by_rows,
+        in_duckdb=in_duckdb(),
+        budget=budget,
+        duckdb_runs=duckdb_runs,
+        may_end_early=duckdb_runs > 0 and not scope.planning.options.is_rewritten and _may_end_early(by_rows),
     )
+
+
+def _may_end_early(plan: Operator) -> bool:
+    """Tell whether a plan begins with a cheap part that gives so few rows that there may be none.  DuckDB would compute the rest anyway."""
+    while plan.estimate.cost > DUCKDB_COST or plan.estimate.rows > PERHAPS_NO_ROWS:
+        if not isinstance(plan, Unary):
+            return False
+        plan = plan.inner if isinstance(plan, HashJoin) and not plan.builds_late else plan.source
+    while isinstance(plan, Unary) and not isinstance(plan, Aggregate):
+        plan = plan.source
+    return not isinstance(plan, Aggregate | Values)
 
 
 def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:
@@ -242,7 +264,7 @@ def _duckdb_cost(plan: Operator, scope: Scope) -> float:
         if not isinstance(each, Scan):
             continue
         cost += max(len(each.wanted) - NARROW_COLUMNS, 0) * DUCKDB_COLUMN_COST
-        cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_duckdb.cells)
+        cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_duckdb.cells or _cells_of_lookup(each, scope))
         statistics = scope.planning.statistics_of(each.table) if each.search or each.nearest else None
         if each.search is not None:
             rows = UNCOUNTED_ROWS if statistics is None else statistics.rows
@@ -250,6 +272,17 @@ def _duckdb_cost(plan: Operator, scope: Scope) -> float:
         if each.nearest is not None and statistics is not None:
             cost += statistics.rows / DUCKDB_DISTANCES
     return cost + DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
+
+
+def _cells_of_lookup(scan: Scan, scope: Scope) -> float:
+    """Return the values that DuckDB reads of a table whose keys come from a join.  The keys are scattered, so it reads all blocks."""
+    source = scope.planning.sources[scan.input_name]
+    if source.tree is not None or not any(map(is_correlated, scan.access.taken)):
+        return 0.0
+    if source.conditions():
+        return own_read(source, scope).in_duckdb.cells
+    statistics = scope.planning.statistics_of(scan.table)
+    return 0.0 if statistics is None else statistics.rows * cells_of_row(scan.table, scan.wanted)
 
 
 def _pairs(operator: Operator, runs: float, scope: Scope, outer: Operator | None = None) -> float:
@@ -264,7 +297,9 @@ def _pairs(operator: Operator, runs: float, scope: Scope, outer: Operator | None
     each_row, pairs = runs if source is None else runs * source.estimate.rows, 0.0
     inner = operator.inner if isinstance(operator, NestedLoop) else None
     for part in operator.parts:
-        if isinstance(part, Subplan):
+        if isinstance(part, Subplan) and part.is_constant:
+            pairs += _pairs(part.plan, 1.0, scope)
+        elif isinstance(part, Subplan):
             pairs += _pairs(part.plan, each_row, scope, outer or source)
         else:
             pairs += _pairs(part, each_row, scope, outer or source) if part is inner else _pairs(part, runs, scope, outer)

@@ -85,7 +85,9 @@ def windowed(source: Operator, windows: Mapping[str, AggregateCall], scope: Scop
             presorted=len(given),
         )
         given = ()
-    return source, tuple(order)
+    # A key that stands in both PARTITION BY and ORDER BY decides nothing the second time.
+    names = [column_of(each.value) for each in order]
+    return source, tuple([each for at, each in enumerate(order) if names[at] is None or names[at] not in names[:at]])
 
 
 def over_of(window: AggregateCall) -> Over:

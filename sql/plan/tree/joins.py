@@ -343,7 +343,11 @@ class _JoinSearch:
         scope, arguments = self._scope.with_arguments(item.needs.union(*(condition.names for condition in on)) - item.names)
         has_effects = item.has_effects or any(condition.has_effects for condition in on)
         inner = self._plan(at, on, Request(rows=1) if item.kind.only_filters else ordered, scope)
-        return nested_loop(outer, inner, arguments, item.kind, has_effects=has_effects)
+        loop = nested_loop(outer, inner, arguments, item.kind, has_effects=has_effects)
+        # The executor reads plain spans for many rows in one request, which costs less than a memo.
+        is_plain = isinstance(inner, Scan) and inner.access.has_one_span and (inner.access.is_single or not inner.conditions)
+        is_memoised = not (outer.estimate.is_single or is_plain) and scope.is_pure(item.node, *_nodes(on))
+        return msgspec.structs.replace(loop, is_memoised=True) if is_memoised else loop
 
     def _hash_and_merge_joins(self, outer: Operator, at: int, on: Sequence[_Condition], rows: float | None) -> list[Operator]:
         """rows: those of the nested loop, if there is one.  Its estimate has seen the join's conditions at the item's tables."""

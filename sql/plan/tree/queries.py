@@ -51,7 +51,7 @@ from dsdb.sql.plan.operators import (
 from dsdb.sql.plan.rewrites.filters import may_filter_sides
 from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.tree.blocks import plan_block
-from dsdb.sql.plan.tree.duckdb_parts import UNKNOWN, adaptive, as_in_duckdb, as_query, duckdb_query
+from dsdb.sql.plan.tree.duckdb_parts import UNKNOWN, adaptive, as_in_duckdb, as_query, cheaper_executor, duckdb_query
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
@@ -243,7 +243,10 @@ def _plan_side(side: Query, names: tuple[str, ...], scope: Scope, request: Reque
     outputs = {name: scope.planning.column(own) for name, own in zip(names, side.columns)} if request.conditions or request.order else {}
     renamed = partial(with_columns, values=outputs)
     conditions, order = tuple(map(renamed, request.conditions)), with_sorted_values(request.order, renamed)
-    return scope.plan(side, Request(conditions, order, request.rows))
+    own = Request(conditions, order, request.rows)
+    plan = scope.plan(side, own)
+    # DuckDB would run all of the side, without the conditions or the limit of the request.
+    return cheaper_executor(side, plan, scope, own) if own == WHOLE else plan
 
 
 def _plan_with(node: Query, scope: Scope, request: Request) -> Operator:

@@ -6,12 +6,11 @@ Also makes the operators that only evaluate scalars, with their estimates.
 import math
 from collections.abc import Collection, Sequence
 
-from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.evaluate import is_fixed
-from dsdb.sql.ir.properties import is_awaited, is_volatile, origin_of, reads_session
-from dsdb.sql.ir.relational import Quantified, Query, SubQuery, SubQueryKind, TableInput, own_nodes
-from dsdb.sql.ir.rewriting import column_names, find_relations, has_node, nodes_in, rewritten
+from dsdb.sql.ir.properties import is_awaited, origin_of
+from dsdb.sql.ir.relational import Quantified, SubQuery, SubQueryKind, own_nodes
+from dsdb.sql.ir.rewriting import column_names, has_node, rewritten
 from dsdb.sql.ir.scalars import (
     And,
     Call,
@@ -68,24 +67,17 @@ def _of_subquery(node: SubQuery | Quantified, columns: Collection[str], scope: S
     kind, query = rows.kind, rows.query
     names = column_names([query])
     inner, arguments = scope.with_arguments(names.intersection(columns))
-    is_closed = names.isdisjoint(scope.outer) and not scope.ctes_in(query)
     subplan = Subplan(
         kind=kind,
         plan=inner.plan(query, Request(rows=1 if kind is SubQueryKind.EXISTS else ALL_ROWS)),
         arguments=arguments,
-        is_constant=is_closed and not arguments.columns,
-        is_memoised=is_closed and test is None and bool(arguments.columns) and _is_pure(query, scope),
+        is_closed=names.isdisjoint(scope.outer) and not scope.ctes_in(query),
+        is_memoised=bool(arguments.columns) and scope.is_pure(query),
         has_effects=scope.has_effects(query),
         comparison=test,
     )
     operands = () if test is None else (plan_scalar(node.operands[0], columns, scope),)
     return PlannedQuery(subplan, origin_of(rows), operands=operands, type=node.type)
-
-
-def _is_pure(query: Query, scope: Scope) -> bool:
-    """Tell whether a query reads only virtual tables, and nothing that its statement may change."""
-    is_virtual_only = all(is_virtual(scope.planning.sources[each.name].table) for each in find_relations(query, TableInput))
-    return is_virtual_only and not any(is_volatile(node) or is_awaited(node) or reads_session(node) for node in nodes_in(query))
 
 
 def _side(name: str, value: Scalar) -> Scalar:

@@ -10,13 +10,14 @@ If a run finds far more rows than expected, DuckDB takes over (`operators.Adapti
 
 import itertools
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property, partial
 
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ir.properties import has_volatile, is_effect, is_harmless
 from dsdb.sql.ir.rewriting import column_names, has_query, nodes_in
@@ -52,6 +53,7 @@ from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_imm
 from dsdb.sql.plan.tree.scope import WHOLE, DuckdbOnlyError, NoOrderError, OwnRead, Request, Scope
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BOOL, UUID
+from dsdb.storage.datum import Kind
 
 with deferrable_imports():
     from dsdb.sql.plan.access.key_order import KeyOrder, key_order
@@ -65,8 +67,13 @@ BYTES_OF_ROW = 256
 BYTES_OF_CELL = 16
 """The other costs are those of narrow rows.  Each further column adds to them.  So many bytes of longer values cost as much as a row,
 or as a value in DuckDB."""
+TEXT_CELLS = 3
+"""DuckDB converts each text of a block before it tests any row, which takes as long as so many numbers."""
+_TEXTS = (Kind.TEXT, Kind.BYTES)
 TESTED_UUID_CELLS = 2
 """DuckDB takes as long for a condition on a UUID as for one on a long text, which is so many cells more than for a number."""
+TESTED_JSON_CELLS = 10
+"""The same for a condition on JSON, which DuckDB must parse."""
 SPAN_COST = 8.0
 """Cost of beginning to scan a span."""
 SKIP_COST = 100.0
@@ -280,9 +287,11 @@ class _TableReads:
                 [each for each in conditions if comparator_of(each) is Comparator.EQ or not is_correlated(each)]
             )
         tested, positions = column_names(conditions), self._source.positions
-        cells = max(len(self._needed | tested), 1) + self._long_bytes / BYTES_OF_CELL
+        cells = cells_of_row(self._source.table, [positions[name] for name in positions.keys() & (self._needed | tested)])
+        cells += self._long_bytes / BYTES_OF_CELL
         for name in positions.keys() & tested:
-            cells += TESTED_UUID_CELLS * (self._source.table.columns[positions[name]].type == UUID)
+            type_ = self._source.table.columns[positions[name]].type
+            cells += TESTED_UUID_CELLS if type_ == UUID else TESTED_JSON_CELLS if type_.is_json else 0
         return DuckdbWork(read * cells, pairs, None if index is None else index.index.index_id)
 
     def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: DuckdbWork) -> Scan:
@@ -428,6 +437,12 @@ class _TableReads:
             sources.append(projected(min(plans, key=self._rank), outputs, self._scope))
         plan = appended(sources, order, self._scope)
         return [msgspec.structs.replace(plan, estimate=plan.estimate._replace(rows=min(rows, plan.estimate.rows)))]
+
+
+def cells_of_row(table: TableDescriptor, positions: Iterable[int]) -> int:
+    """Return what some columns of a row cost DuckDB, in numbers."""
+    columns = rows_of(table).layout.columns
+    return max(sum([TEXT_CELLS if columns[at].kind in _TEXTS or columns[at].is_unbounded else 1 for at in positions]), 1)
 
 
 def key_columns(source: BaseSource) -> tuple[str, ...]:

@@ -21,8 +21,8 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.duckdb.support import needs_lazy_steps, supports
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
-from dsdb.sql.ir.properties import has_effects, has_volatile, reads_session
-from dsdb.sql.ir.relational import Block, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
+from dsdb.sql.ir.properties import has_effects, has_volatile, is_awaited, is_volatile, reads_session
+from dsdb.sql.ir.relational import Block, Compound, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import Tree, column_names, find_relations, nodes_in, relations_in
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar, SortKey, column, column_of
 from dsdb.sql.plan.access.constraints import ConstraintReader
@@ -162,6 +162,8 @@ class Planning:
         """Cache, by input name."""
         self._origins: dict[str, str] = {}
         """For each column that only renames another, the name of that."""
+        self._united: set[str] = set()
+        """The columns of set operations, which have the names of their left sides."""
         self._constraints: dict[BaseSource, ConstraintReader] = {}
         self._selectivities: dict[tuple[str, int], Selectivity] = {}
         self._numbers = itertools.count(1)
@@ -181,6 +183,8 @@ class Planning:
         if isinstance(node, Block):
             self.types.update({name: value.type for name, value in node.outputs})
             self._origins.update({name: own for name, value in node.outputs if (own := column_of(value)) not in (None, name) and own})
+        elif isinstance(node, Compound):
+            self._united.update(node.columns)
         elif isinstance(node, Modify):
             self.write_count += 1
             self.written_tables.append(rows_id_of(node.write.table))
@@ -254,6 +258,11 @@ class Planning:
         source = next((each for each in self.sources.values() if name in each.positions and each.is_stored), None)
         return None if source is None else (source, source.table.columns[source.positions[name]].column_id)
 
+    def _is_united(self, name: str) -> bool:
+        while name not in self._united and name in self._origins:
+            name = self._origins[name]
+        return name in self._united
+
     def distinct(self, name: str) -> float | None:
         """Return how many distinct values a column has in its whole table; None if unknown."""
         found = self._stored_column(name)
@@ -268,7 +277,7 @@ class Planning:
                 groups *= math.sqrt(rows)
             else:
                 # A join may repeat the rows that pass the table's own conditions.
-                own = self.own_reads.get(found[0].input_name)
+                own = None if self._is_united(name) else self.own_reads.get(found[0].input_name)
                 groups *= distinct_left(distinct, min(rows, own.plan.estimate.rows) if own else rows, self.selectivity(found[0]).rows)
         return min(max(groups, 1.0), rows)
 
@@ -347,6 +356,15 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         """Tell whether a tree may give other rows each time, also by the filters of its tables, such as TABLESAMPLE."""
         sources = [self.planning.sources[table.name] for table in find_relations(node, TableInput)]
         return has_volatile(node) or any(has_volatile(each) for source in sources for each in source.filters)
+
+    def is_pure(self, *trees: Tree) -> bool:
+        """Tell whether some trees give the same for the same outer rows, however often and whenever the statement evaluates them."""
+        sources = [self.planning.sources[table.name] for tree in trees for table in find_relations(tree, TableInput)]
+        parts = [*trees, *[each for source in sources for each in source.conditions()]]
+        calls = [node for part in parts for node in nodes_in(part) if isinstance(node, Call)]
+        return not any(is_volatile(each) or is_awaited(each) or reads_session(each) for each in calls) and not any(
+            map(self.has_effects, trees)
+        )
 
     def suits_duckdb(self, node: Tree) -> bool:
         """Tell whether DuckDB supports a tree, and one run of stages can give it all its inputs."""

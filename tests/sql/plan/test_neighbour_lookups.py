@@ -1,4 +1,7 @@
-"""DuckDB finds the neighbour of a row by comparing it with all rows, so it must not take over from a few lookups."""
+"""DuckDB finds the neighbour of a row by comparing it with all rows, so it must not take over from a few lookups.
+
+Many lookups of close keys share one scan.
+"""
 
 from collections.abc import Iterator
 
@@ -6,6 +9,8 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
+from dsdb.sql.ports.transactions import SpanScan
+from dsdb.txn.reads import TxnReads
 
 NEXT = "SELECT b.id FROM t b WHERE b.id > a.id ORDER BY b.id LIMIT 1"
 
@@ -28,3 +33,27 @@ def connection() -> Iterator[Connection]:
 def test_the_row_executor_keeps_the_query(connection: Connection, query: str) -> None:
     plan = "\n".join([line for (line,) in connection.execute(f"EXPLAIN ANALYZE {query}").fetchall()])
     assert "Executor: rows" in plan, plan
+
+
+@pytest.mark.parametrize("step", [1, 7, 60])
+@pytest.mark.parametrize("limit", [1, 3])
+@pytest.mark.parametrize("bound", [">", ">=", "<", "<="])
+@pytest.mark.parametrize("shape", ["SELECT a.id, n.k FROM t a, LATERAL ({}) n", "SELECT a.id, unnest(ARRAY({})) FROM t a"])
+def test_close_lookups_share_a_scan(connection: Connection, monkeypatch, shape: str, bound: str, limit: int, step: int) -> None:
+    async def counted(self, scans, *rest):
+        limits.extend([scan.limit for scan in scans if isinstance(scan, SpanScan)])
+        return await scan_many(self, scans, *rest)
+
+    scan_many, limits, sign = TxnReads.scan_many, list[int](), -1 if "<" in bound else 1
+    monkeypatch.setattr(TxnReads, "scan_many", counted)
+    outer = [*range(1, 65 * step, step)][:64] + [*range(5000, 0, -step)][:64]
+    inner = f"SELECT b.k FROM t b WHERE b.id {bound} a.id ORDER BY b.id {'DESC' * (sign < 0)} LIMIT {limit}"
+    with connection.clone() as own:
+        own.execute("SET executor = rows")
+        found = own.execute(f"{shape.format(inner)} WHERE a.id IN ({', '.join(map(str, outer))})").fetchall()
+    expected = [(each, each + sign * (at + ("=" not in bound))) for each in set(outer) for at in range(limit)]
+    assert sorted(found) == sorted([pair for pair in expected if 1 <= pair[1] <= 5000])
+    if step == 60:
+        assert sum([each > 100 for each in limits]) == 1, "only one attempt is wasted"
+    else:
+        assert len(limits) <= (8 if step == 1 else 64)

@@ -198,8 +198,8 @@ Update on orders o (actual rows=0 loops=1)
         Rows Read: 5
         Executor: rows on the gateway, or the engine if they are many
         SubPlan 1
-          ->  Aggregate (actual rows=1 loops=5)
-                ->  Index Scan using customers_pkey on customers (actual rows=1 loops=5)
+          ->  Aggregate (actual rows=1 loops=1)
+                ->  Index Scan using customers_pkey on customers (actual rows=1 loops=1)
                       Index Cond: (id = o.customer)
                       Rows Read: 1
 EXPLAIN

@@ -1,0 +1,146 @@
+"""Work that a statement does not need is not done: equal inner runs, parts behind an empty input, rows beyond the first."""
+
+import json
+import re
+
+import pytest
+
+import dsdb
+from tests.differential.cliffs.rows_read import rows_read
+
+ROWS = 30_000
+SCHEMA = f"""
+CREATE TABLE visits (id int PRIMARY KEY, site int, code text, is_odd bool, size numeric, seconds int);
+CREATE TABLE sites (id int PRIMARY KEY, name text, owner int);
+INSERT INTO visits SELECT g, g % 300, md5(g::text), false, g % 7, g % 1000 FROM generate_series(1, {ROWS}) g;
+INSERT INTO sites SELECT g, 'site ' || g, g % 3 FROM generate_series(0, 299) g;
+CREATE INDEX ON visits (site, id); CREATE INDEX ON visits (code); CREATE INDEX ON visits (is_odd);
+CREATE SEQUENCE numbers; ANALYZE visits; ANALYZE sites;
+"""
+REPEATED = [
+    "SELECT id, (SELECT sum(id) FROM visits WHERE site = s.owner) FROM sites s",
+    "SELECT id FROM sites s WHERE id * 3 IN (SELECT id FROM visits WHERE site = s.owner ORDER BY id LIMIT 20)",
+    "SELECT id, n FROM sites s, LATERAL (SELECT count(*) AS n FROM visits WHERE site = s.owner) v",
+    "SELECT id FROM sites s WHERE NOT EXISTS (SELECT FROM visits WHERE site = s.owner AND seconds < 0 OFFSET 0)",
+    "SELECT id, (SELECT (SELECT max(seconds) + s.owner FROM visits WHERE site = t.owner) FROM sites t WHERE t.id = s.owner) FROM sites s",
+]
+"""300 outer rows with three distinct arguments, each of which has 100 visits."""
+
+
+@pytest.fixture(scope="module")
+def database():
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute(SCHEMA)
+        yield connection
+
+
+def answer(connection, query, executor):
+    connection.execute(f"SET executor = {executor}")
+    return connection.execute(query).fetchall()
+
+
+def plan(connection, query, executor="auto", options="ANALYZE"):
+    return "\n".join(line for (line,) in answer(connection, f"EXPLAIN ({options}) {query}", executor))
+
+
+def visits_read(connection, query, executor="auto"):
+    assert sorted(answer(connection, query, executor)) == sorted(answer(connection, query, "engine"))
+    [(document,)] = answer(connection, f"EXPLAIN (ANALYZE, FORMAT JSON) {query}", executor)
+    return rows_read((json.loads(document) if isinstance(document, str) else document)[0]["Plan"])["visits"]
+
+
+def estimate(connection, query):
+    return int(re.search(r"rows=(\d+)", plan(connection, query, "rows", "COSTS"))[1])
+
+
+@pytest.mark.parametrize("query", REPEATED)
+def test_an_inner_plan_runs_once_for_equal_arguments(database, query):
+    assert 0 < visits_read(database, query, "rows") <= 600
+
+
+def test_long_results_and_different_outer_rows_are_not_confused(database):
+    for query in (
+        "SELECT s.id, v.id FROM sites s, LATERAL (SELECT id FROM visits WHERE site = s.owner ORDER BY id LIMIT 40) v WHERE s.id < 70",
+        "SELECT id, (SELECT sum((SELECT max(id) + s.id FROM visits WHERE site = t.owner)) FROM sites t WHERE t.id < 9) FROM sites s",
+    ):
+        assert sorted(answer(database, query, "rows")) == sorted(answer(database, query, "engine"))
+
+
+@pytest.mark.parametrize("call", ["random()", "nextval('numbers')"])
+def test_a_volatile_inner_plan_runs_for_each_row(database, call):
+    inner = f"(SELECT {call} AS x FROM visits WHERE site = s.owner LIMIT 1)"
+    for query in (f"SELECT {inner} FROM sites s", f"SELECT x FROM sites s, LATERAL {inner} v"):
+        assert len(set(answer(database, query, "rows"))) == 300
+
+
+def test_a_setting_that_the_statement_changes_is_read_for_each_row(database):
+    query = "SELECT set_config('app.n', id::text, false), (SELECT current_setting('app.n') FROM sites WHERE id = s.owner) FROM sites s"
+    assert all(given == seen for given, seen in answer(database, query, "rows"))
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id, (SELECT count(*) FROM (SELECT max(seconds) FROM visits WHERE site = s.id) q) FROM sites s",
+        "SELECT id FROM sites s WHERE EXISTS (SELECT count(*) FROM visits WHERE site = s.id)",
+        "WITH v AS MATERIALIZED (SELECT * FROM visits) SELECT v.id FROM sites s JOIN v ON site = s.id WHERE s.id = 5 AND owner = 0",
+    ],
+)
+def test_a_table_that_cannot_change_the_answer_is_not_read(database, query):
+    assert visits_read(database, query) == 0
+
+
+def test_duckdb_takes_over_if_the_first_input_has_rows(database):
+    query = "WITH v AS MATERIALIZED (SELECT * FROM visits) SELECT v.id FROM sites s JOIN v ON site = s.id WHERE s.id = 5 AND owner = 2"
+    assert visits_read(database, query) < ROWS + 2_000
+    assert "after the rows were given up" in plan(database, query)
+
+
+@pytest.mark.parametrize(
+    ("query", "most"),
+    [
+        ("SELECT id FROM sites s WHERE EXISTS (SELECT FROM visits WHERE id < s.id)", 1),
+        ("SELECT id, NOT EXISTS (SELECT FROM visits WHERE site > s.id) FROM sites s", 1),
+        ("SELECT (SELECT count(*) FROM (SELECT * FROM visits WHERE id < s.id ORDER BY id DESC LIMIT 1) q) FROM sites s", 1),
+        ("SELECT id, row_number() OVER (PARTITION BY site ORDER BY site, id) FROM visits ORDER BY site, id LIMIT 1", 20),
+        (
+            "SELECT v.id FROM sites s, LATERAL (SELECT a.* FROM visits a FULL JOIN sites b ON b.id = a.site WHERE a.site = s.id) v "
+            "WHERE v.code = md5('7')",
+            1,
+        ),
+    ],
+)
+def test_only_the_first_rows_of_an_index_are_read(database, query, most):
+    assert 0 < visits_read(database, query, "rows") <= most
+
+
+def test_the_prefix_of_a_text_is_estimated_in_its_alphabet(database):
+    found = [estimate(database, f"SELECT * FROM visits WHERE code >= '{prefix}' AND code < '{prefix}g'") for prefix in range(300, 320)]
+    assert ROWS / 16**3 / 2 < sum(found) / len(found) < ROWS / 16**3 * 2
+
+
+def test_a_value_that_the_sample_lacks_may_have_some_rows(database):
+    assert estimate(database, "SELECT * FROM visits WHERE is_odd") > 1
+
+
+def test_a_small_side_of_a_union_does_not_limit_its_groups(database):
+    query = "SELECT site FROM (SELECT site FROM visits WHERE code = 'a' UNION ALL SELECT site FROM visits) v GROUP BY site"
+    assert estimate(database, query) > 200
+
+
+def budget(connection, query):
+    return int(re.search(r"beyond a cost of (\d+)", plan(connection, query, options="COSTS"))[1])
+
+
+def test_the_budget_counts_texts_and_the_tables_that_a_join_looks_up(database):
+    numbers, texts = (budget(database, f"SELECT {columns} FROM visits WHERE site = 7") for columns in ("seconds, is_odd", "code, size"))
+    assert texts >= numbers + 200
+    joined = "SELECT v.* FROM sites s JOIN {} v ON v.id = s.owner WHERE s.id < 9"
+    assert budget(database, joined.format("visits")) >= budget(database, joined.format("sites")) + 400
+
+
+def test_duckdb_scans_one_side_of_a_union_whose_rows_then_look_up_others(database):
+    sides = "SELECT id FROM visits WHERE site = 7 UNION ALL SELECT id FROM visits WHERE seconds = 7"
+    shown = plan(database, f"SELECT (SELECT id FROM visits WHERE id > u.id AND site > 0 ORDER BY id LIMIT 1) FROM ({sides}) u")
+    assert "Append" in shown, shown
+    assert "Custom Scan (Engine)" in shown, shown
