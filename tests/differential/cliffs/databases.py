@@ -168,6 +168,9 @@ class Databases:
             their_ms = self._theirs.median_ms(statement, theirs)
         if our_ms > max(FACTOR * their_ms, TIME_MS_MIN):
             our_ms = self._ours.median_ms(statement, ours, max(FACTOR * their_ms, TIME_MS_MIN))
+        if our_ms > max(FACTOR * their_ms, TIME_MS_MIN):
+            # Other processes, or a cache that fills, can slow several runs in a row.  So a second series must confirm the first.
+            our_ms = self._ours.median_ms(statement, self._ours.run(statement), max(FACTOR * their_ms, TIME_MS_MIN))
         is_cliff = our_ms > max(FACTOR * their_ms, TIME_MS_MIN)
         return Verdict(CLIFF if is_cliff else "", f"dsdb takes {our_ms:.1f} ms, PostgreSQL {their_ms:.1f}")
 
