@@ -93,7 +93,7 @@ class _Offers:
         """render: None if the query is not printed yet.  It then gets no candidates, which are SQL."""
         nodes = list(dict.fromkeys(relations_in(query)))
         self._render = render
-        self._names = (f"{'part' if render else 'passed'}_{number}" for number in itertools.count(1))
+        self._names = (f"{'part' if render else 'offered'}_{number}" for number in itertools.count(1))
         self._closed = closed_items(nodes)
         self._outputs = Counter([name for node in nodes if isinstance(node, Block) for name, _ in node.outputs])
         """How many blocks have an output of each name.  Copies of a sub-query share their names."""
