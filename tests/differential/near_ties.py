@@ -142,6 +142,10 @@ class Generator:
         outer, nested = ["p", "q"], f"(SELECT {self.formula(self.aggregates(), 1)} FROM t AS s WHERE s.g = t.g + 1)"
         extreme = f"trim_scale({self._one('min', 'max')}(({self.formula(outer)})::numeric))"
         plain = self._one("n", "n", f"n * {self.column()}", f"abs({self.column()} - n) * 0.50", "-n * n")
+        fixed = self._one("int", "numeric(9,1)")
+        chosen = f"CASE WHEN {self._one('i', 'n')} > 0 THEN {plain} {self._one('', 'ELSE 0', 'ELSE d', 'ELSE 1.500')} END"
+        rounded = self._one(f"round({plain}, {self._one(*'0126')})", f"trunc({plain}, 1)", f"{self._one('floor', 'ceil', 'round')}(n)")
+        plain = self._one(plain, plain, chosen, rounded, f"coalesce({plain}, {self._one('0', 'd', 'n * n, 0.1')})")
         factor, own = self._one("1", "1", self.column(), *CONSTANTS[:4], self._one(*CONSTANTS)), self.column()
         centred = f"({own} - {factor} * avg({self._one(own, self.column())}) OVER (PARTITION BY g))::float8"
         return self._one(
@@ -167,6 +171,7 @@ class Generator:
             f"SELECT {extreme}, count(*) FILTER (WHERE {self.condition(outer)}) FROM ({safe}) m",
             f"SELECT g / 9, sum({plain}), avg({plain}), trim_scale(max({plain})), min(n + id * 100000) FROM t GROUP BY 1 ORDER BY 1",
             f"SELECT sum({plain}) FILTER (WHERE {plain} > i), count(*) FROM (SELECT * FROM t) t WHERE n <> {self._one(*CONSTANTS)}",
+            f"SELECT id, n, ({plain})::{fixed}, float8send(({plain})::float8) FROM t ORDER BY {self.order('n')}, id",
             f"SELECT k, rank() OVER (ORDER BY {self.order(self.formula(outer, 1))}) FROM ({safe}) m ORDER BY k",
         )
 

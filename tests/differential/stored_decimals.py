@@ -86,7 +86,8 @@ class StoredGenerator(Generator):
         return self._one(*"ijdnnnmp")
 
     def _plain(self) -> str:
-        return self._one(*"nnnmmp", f"n * {self.column()}", f"abs({self.column()} - m) * 0.50", "-n", f"n + {self._one(*_BOUNDS)}")
+        others = ["coalesce(n, m, 0)", "CASE WHEN m > 1 THEN n ELSE 0.5 END", "round(n * 1.19, 2)"]
+        return self._one(*"nnnmmp", *others, f"n * {self.column()}", f"abs({self.column()} - m) * 0.50", "-n", f"n + {self._one(*_BOUNDS)}")
 
     def query(self) -> str:
         one, other, first = self._plain(), self._plain(), self._chance.randrange(9_000)
@@ -101,7 +102,7 @@ class StoredGenerator(Generator):
             f"SELECT g, sum({other}) FILTER (WHERE {test}), max(n + id * 1e10) FROM {rows} GROUP BY g ORDER BY g",
             f"SELECT g, {self.value(self.aggregates())} FROM {rows} GROUP BY g ORDER BY g",
             f"SELECT count(*), sum(id) FROM t WHERE {self._one(test, self.condition([self.column(), 'n']))}",
-            f"SELECT id, n, m, n / 3 FROM t WHERE {test} ORDER BY id DESC LIMIT 5",
+            f"SELECT id, n, m, n / 3 FROM t WHERE {test} ORDER BY {self._one('', 'n, ', 'm DESC, ')}id DESC LIMIT 5",
             f"SELECT count(*), sum(id) FROM ({scored}) t WHERE z > {self._one(*CONSTANTS)}",
             f"SELECT sum(t.n), avg(u.m), count(*) FILTER (WHERE t.n < u.n) FROM t {side} JOIN t u ON u.id = t.id + 9",
             f"SELECT sum(n) FROM (SELECT n FROM t WHERE {test} UNION ALL SELECT sum(m) FROM t) t",

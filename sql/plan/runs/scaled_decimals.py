@@ -1,39 +1,28 @@
 """Rewrites one run of a query so that it computes with the numbers of plain DECIMAL columns, and not with their texts.
 
-The scan gives such a column also as a DECIMAL(p, s), if its values allow that (`dsdb.sql.duckdb.scaled_arrays`).  If they differ
-in their scales, it gives these too.  Sums, differences and products are then exact in DuckDB, and their scales are integers:
-
-    price > 5             ─▶   price_value > 5
-    sum(price * 3)        ─▶   sum(price_value * 3), cut to max(price_scale + 0) digits after the point
-
-Comparisons, quotients, sums, averages and extremes take the numbers.  All other uses keep the texts.
+The scan gives such a column also as a DECIMAL(p, s), if its values allow that (`dsdb.sql.duckdb.scaled_arrays`).  Sub-queries in FROM pass
+these numbers on, and expressions and ORDER BY take them (`scaled_values`).
 
 A local query sees its values first.  A stage is printed before that, so it gets a second query for the forms that the statistics suggest.
 
 Invariants:
-- The results stay the same.  A number has at most _DIGITS_MAX digits, so neither it nor its sum overflows.
 - The changed plans serve only to print the queries of one run.  Their leaves ship columns that no table has.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from decimal import Decimal
-from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
 
 from dsdb.sql.duckdb.formulas.offers import closed_items
-from dsdb.sql.duckdb.formulas.parts import average_of, is_fixed_number
 from dsdb.sql.duckdb.scaled_arrays import likely_form
-from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload
-from dsdb.sql.functions.decimals import decimal_of, lack_common_type, precision_and_scale, sum_aggregate_type
-from dsdb.sql.functions.registry import NOT_CONSTANT
+from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.ir.properties import is_grouped
 from dsdb.sql.ir.relational import Derived, Output, Relational, Select, SubQuery, TableInput, group_keys
 from dsdb.sql.ir.rewriting import (
     column_names,
-    has_query,
+    find_relations,
     nodes_in,
     relations_in,
     rewritten,
@@ -41,53 +30,23 @@ from dsdb.sql.ir.rewriting import (
     transformed,
     with_own_scalars,
     with_parameters,
+    written_order,
 )
 from dsdb.sql.ir.scalars import (
     AggregateCall,
-    Call,
-    Cast,
     ColumnRef,
-    Comparison,
-    Constant,
     Scalar,
-    call,
-    call_of,
-    cast_of,
     column,
     column_of,
-    constant,
-    decimal_type,
-    type_of,
 )
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.hoisted_calls import passes_many
+from dsdb.sql.plan.runs.scaled_values import Scaled, number_of, with_scaled_values
 from dsdb.sql.ports.stage_graph import ScaledForm
-from dsdb.sql.types.sql_type import BIGINT, INT, NUMERIC, SqlType
+from dsdb.sql.types.sql_type import INT
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import field_name
-
-_DIGITS_MAX = 26
-_ARITHMETIC = frozenset({*[f"{name}(numeric,numeric)" for name in "+-*"], "neg(numeric)", "abs(numeric)"})
-_AGGREGATES = frozenset({"sum(numeric)", "avg(numeric)", "min(any)", "max(any)"})
-
-
-def _own(name: str, duckdb: str, kind: FunctionKind = FunctionKind.SCALAR) -> Overload:
-    """Make a function that only DuckDB has, and that no statement can name."""
-    return Overload(name=name, arguments=("each", "each"), result="each", duckdb=duckdb, kind=kind)
-
-
-_CUT = _own("CUT", "invoke(lambda t, s: rtrim(left(t, strpos(t, '.') + s), '.'), {0}, {1})")
-_ADDED, _GREATER = _own("ADDED_SCALES", "(CAST({0} AS INTEGER) + {1})"), _own("GREATER_SCALE", "greatest({0}, {1})")
-_OF_VALUES = _own("SCALE_OF_VALUES", "max(CASE WHEN {0} IS NOT NULL THEN {1} END){c}", FunctionKind.AGGREGATE)
-_OF_EXTREME = {name: _own(f"SCALE_OF_{name.upper()}", f"arg_{name}({{1}}, {{0}}){{c}}", FunctionKind.AGGREGATE) for name in ("min", "max")}
-
-
-class Scaled(NamedTuple):
-    """A plain DECIMAL as a number of fixed scale.  scale: its own digits after the point; None if these are the number's."""
-
-    value: Scalar
-    scale: Scalar | None = None
 
 
 def scaled_column(name: str, form: ScaledForm) -> Scaled:
@@ -102,10 +61,12 @@ def gaining_columns(plan: SelectPlan, leaf: LeafPlan, parameters: Sequence[Datum
     if not names:
         return []
     trial = with_scaled_columns(plan, dict.fromkeys(names, ScaledForm(1, 0, has_scales=False)), parameters)
+    assert trial.gateway is not None, "a streaming plan has only a leaf"
     [changed] = [each for each in trial.leaves if each.input_name == leaf.input_name]
     # A column that is only passed on gains nothing.
-    trees = [*changed.filters, *filter(None, [trial.gateway])]
+    trees = [*changed.filters, trial.gateway]
     read = {column_of(operand) for tree in trees for node in nodes_in(tree) for operand in node.operands}
+    read |= {column_of(key.value) for each in find_relations(trial.gateway, Select) for key in each.order}
     names = [name for name in names if f"{name}_value" in read]
     if names and not passes_many(leaf, parameters, statistics_of):
         return [name for name in names if name in column_names(leaf.filters)]
@@ -133,7 +94,7 @@ def with_scaled_columns(plan: SelectPlan, forms: Mapping[str, ScaledForm], param
     for leaf in plan.leaves:
         own = [columns[name] for name in leaf.shipped if name in columns and leaf.input_name not in closed]
         given[leaf.input_name] = tuple([name for each in own for name in sorted(column_names(filter(None, each)))])
-        filters = tuple([_rewritten(substitute_parameters(each, parameters), columns) for each in leaf.filters])
+        filters = tuple([with_scaled_values(substitute_parameters(each, parameters), columns) for each in leaf.filters])
         leaves.append(msgspec.structs.replace(leaf, filters=filters, shipped=(*leaf.shipped, *given[leaf.input_name]), texts={}))
     known = dict(columns)
 
@@ -168,76 +129,17 @@ def _taking(select: Select, columns: Mapping[str, Scaled]) -> Select:
 
     def in_aggregates(node: Scalar) -> Scalar | None:
         if isinstance(node, AggregateCall) and node.over is None:
-            return _rewritten(node, columns)
+            return with_scaled_values(node, columns)
         return node if isinstance(node, SubQuery) else None
 
     def taken(value: Scalar) -> Scalar:
-        return rewritten(value, in_aggregates) if id(value) in above else _rewritten(value, columns)
+        return rewritten(value, in_aggregates) if id(value) in above else with_scaled_values(value, columns)
 
-    return with_own_scalars(select, taken) if columns else select
-
-
-def _rewritten(value: Scalar, columns: Mapping[str, Scaled]) -> Scalar:
-    def replaced(node: Scalar) -> Scalar | None:
-        if isinstance(node, SubQuery):
-            return node
-        is_aggregate = isinstance(node, AggregateCall) and call_of(node) in _AGGREGATES and not node.is_distinct and not has_query(node)
-        if not (is_aggregate or isinstance(node, Comparison) or call_of(node) == "/(numeric,numeric)"):
-            return None
-        found = [
-            _scaled(each, columns) if each.type == NUMERIC and column_names([each]) & columns.keys() else None for each in node.operands
-        ]
-        if isinstance(node, AggregateCall):
-            return found[0] and _aggregated(node, found[0])
-        # The scale of a quotient depends on those of its operands.
-        numbers = [each.value if each and (each.scale is None or isinstance(node, Comparison)) else None for each in found]
-        operands = [_rewritten(old, columns) if new is None else cast_of(new, NUMERIC) for old, new in zip(node.operands, numbers)]
-        return _compared(node, operands) if isinstance(node, Comparison) and any(numbers) else node.with_operands(operands)
-
-    return rewritten(value, replaced)
-
-
-def _compared(node: Comparison, operands: Sequence[Scalar]) -> Scalar:
-    """Compare numbers of fixed scale, if both sides are such."""
-    numbers = [each.value for each in [_scaled(operand, {}) for operand in operands] if each is not None]
-    return node.with_operands(numbers if len(numbers) == len(operands) and not lack_common_type(list(map(type_of, numbers))) else operands)
-
-
-def _scaled(node: Scalar, columns: Mapping[str, Scaled]) -> Scaled | None:
-    """Return an expression over numbers of fixed scale; None if it needs a text, or too many digits."""
-    if isinstance(node, Constant) and node.type == NUMERIC and isinstance(node.value, Decimal):
-        node = constant(node.value, decimal_type(node.value))
-    if is_fixed_number(node.type):
-        return Scaled(node) if precision_and_scale(node.type)[0] <= _DIGITS_MAX else None
-    if isinstance(node, ColumnRef):
-        return columns.get(node.name)
-    if isinstance(node, Cast) and node.type == NUMERIC and is_fixed_number(node.operands[0].type):
-        return _scaled(node.operands[0], columns)
-    if not isinstance(node, Call) or node.overload.key not in _ARITHMETIC or node.overload.result_rule is None:
-        return None
-    operands = [each for each in [_scaled(operand, columns) for operand in node.operands] if each is not None]
-    if len(operands) < len(node.operands):
-        return None
-    values = [cast_of(each.value, decimal_of(*precision_and_scale(each.value.type))) for each in operands]
-    type_ = node.overload.result_rule(list(map(type_of, values)), [NOT_CONSTANT] * len(values))
-    if not is_fixed_number(type_) or precision_and_scale(type_)[0] > _DIGITS_MAX:
-        return None
-    scales = [each.scale or constant(each.value.type.scale or 0, INT) for each in operands]
-    scale = scales[0] if len(scales) == 1 else call(_ADDED if node.name == "*" else _GREATER, scales, INT, nullable=True)
-    return Scaled(call(node.overload, values, type_, nullable=True), scale if any(each.scale for each in operands) else None)
-
-
-def _aggregated(node: AggregateCall, number: Scaled) -> Scalar:
-    def of(overload: Overload, type_: SqlType, *arguments: Scalar) -> Scalar:
-        return msgspec.structs.replace(node.with_arguments(arguments), overload=overload, type=type_, declared=None)
-
-    value = number.value
-    if node.name in _OF_EXTREME:
-        result = of(node.overload, value.type, value)
-    else:
-        result = of(OVERLOADS["sum(numeric)"], sum_aggregate_type([value.type], ()), value)
-    result = cast_of(result, NUMERIC)
-    if number.scale is not None:
-        scale = of(_OF_EXTREME.get(node.name, _OF_VALUES), INT, value, number.scale)
-        result = call(_CUT, [result, scale], NUMERIC, nullable=True)
-    return average_of(result, of(OVERLOADS["count(each)"], BIGINT, value)) if node.name == "avg" else result
+    if not columns:
+        return select
+    if not above and not select.is_distinct:
+        found = [number_of(key.value, columns) for key in written_order(select)]
+        # The copy of an output would be evaluated again.
+        order = [key.of(each.value) if each and isinstance(each.value, ColumnRef) else key for key, each in zip(select.order, found)]
+        select = replace(select, order=tuple(order))
+    return with_own_scalars(select, taken)

@@ -125,8 +125,18 @@ def test_a_partition_divides_once_for_all_its_rows(centred: str, python_rows: Co
     assert "quotient_nearest(" not in sql
 
 
-def test_plain_columns_keep_their_scales_as_numbers(monkeypatch: pytest.MonkeyPatch) -> None:
-    query = "SELECT g % 3, sum(n * 1.5), max(n), avg(n) FROM t WHERE id < 200 AND n > 2 GROUP BY 1 ORDER BY 1"
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT g % 3, sum(n * 1.5), max(n), avg(n) FROM t WHERE id < 200 AND n > 2 GROUP BY 1 ORDER BY 1",
+        "SELECT sum(CASE WHEN x > 500 THEN n ELSE 0 END) FROM t",
+        "SELECT g, sum(coalesce(n, d)) FROM t GROUP BY g ORDER BY g",
+        "SELECT sum(round(n * 1.19, 2)) FROM t",
+        "SELECT max(n::float8) FROM t",
+        "SELECT id, n FROM t ORDER BY n DESC, id LIMIT 5",
+    ],
+)
+def test_plain_columns_keep_their_scales_as_numbers(query: str, monkeypatch: pytest.MonkeyPatch) -> None:
     expected, found = run(query)[0], list[object]()
     monkeypatch.setattr(scaled_scans, "SCALED_ROWS_MIN", 1)
     monkeypatch.setattr(scaled_scans, "with_scaled_columns", lambda *given: found.append(given[1]) or with_scaled_columns(*given))
