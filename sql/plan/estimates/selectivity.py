@@ -370,7 +370,7 @@ class _ColumnValues:
         """The characters or bytes in the first places of the histogram's values, ascending."""
         return sorted({part for each in self.histogram[:: len(self.histogram) // _PARTS_MAX + 1] for part in each[:_PARTS_MAX]})
 
-    def _as_number(self, text: str | bytes) -> float:
+    def _as_number(self, text: Any) -> float:
         """Read a text as a fraction whose digits are the column's alphabet.  So a prefix of a hexadecimal text has a 16th, not a 256th."""
         base = max(len(self._alphabet), 2)
         return sum(bisect.bisect_left(self._alphabet, part) / base**place for place, part in enumerate(text[:_DIGITS], 1))

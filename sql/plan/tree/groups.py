@@ -86,8 +86,8 @@ def windowed(source: Operator, windows: Mapping[str, AggregateCall], scope: Scop
         )
         given = ()
     # A key that stands in both PARTITION BY and ORDER BY decides nothing the second time.
-    names = [column_of(each.value) for each in order]
-    return source, tuple([each for at, each in enumerate(order) if names[at] is None or names[at] not in names[:at]])
+    columns = [column_of(each.value) for each in order]
+    return source, tuple([each for at, each in enumerate(order) if columns[at] is None or columns[at] not in columns[:at]])
 
 
 def over_of(window: AggregateCall) -> Over:

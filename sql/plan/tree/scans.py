@@ -439,7 +439,7 @@ class _TableReads:
         return [msgspec.structs.replace(plan, estimate=plan.estimate._replace(rows=min(rows, plan.estimate.rows)))]
 
 
-def cells_of_row(table: TableDescriptor, positions: Iterable[int]) -> int:
+def cells_of_row(table: TableDescriptor, positions: Iterable[int]) -> float:
     """Return what some columns of a row cost DuckDB, in numbers."""
     columns = rows_of(table).layout.columns
     return max(sum([TEXT_CELLS if columns[at].kind in _TEXTS or columns[at].is_unbounded else 1 for at in positions]), 1)
