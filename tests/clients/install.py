@@ -7,6 +7,7 @@ services of newly installed packages are stopped and disabled.
 """
 
 import importlib.metadata
+import importlib.util
 import os
 import shutil
 import subprocess
@@ -53,7 +54,8 @@ def main() -> None:
     if shutil.which("npm") and not (NODE_MODULES / "pg-cursor").exists():
         _run("npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(NODE_MODULES.parent), "pg", "pg-cursor")
     find_newer(installs="--long" in sys.argv[1:])
-    find_compiled_sqlglot(installs=True)
+    if importlib.util.find_spec("sqlglot"):  # CI also runs this before the virtual environment exists
+        find_compiled_sqlglot(installs=True)
 
 
 def find_compiled_sqlglot(*, installs: bool = False) -> Path | None:
