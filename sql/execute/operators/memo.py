@@ -21,6 +21,8 @@ from dsdb.sql.table.table_rows import Row
 
 MEMO_BYTES_MAX = 1 << 20
 """A larger memo is emptied.  Equal arguments often come together, so the new entries are the more useful ones."""
+MISSES_FOR_HIT = 8
+"""A hit saves as much as keeping so many results costs."""
 ROWS_MAX = 32
 """Longer results are not kept, so callers need not count the work of copying one."""
 _PLAIN = frozenset({int, str, bool, type(None)})
@@ -36,12 +38,17 @@ class _Memo(msgspec.Struct):
     rows: dict[tuple[Row, int], Sequence[Row] | None] = {}
     pending: set[tuple[Row, int]] = set()
     size_bytes: int = 0
+    hits: int = 0
+    """Since it was last emptied."""
+    is_useful: bool = True
+    """False once it has filled up with hardly any hits."""
 
     def keep(self, key: tuple[Row, int], rows: Sequence[Row] | None) -> None:
         self.rows[key] = rows
         self.size_bytes += size_of_rows([key[0], *(rows or ())])
         if self.size_bytes > MEMO_BYTES_MAX:
-            self.rows, self.size_bytes = {}, 0
+            self.is_useful = self.hits * MISSES_FOR_HIT >= len(self.rows)
+            self.rows, self.size_bytes, self.hits = {}, 0, 0
 
 
 def inner_rows_of(rows_of: RowsOf, after: int, *, is_memoised: bool, is_closed: bool = False) -> InnerRows:
@@ -62,10 +69,11 @@ def _memoised(rows_of: RowsOf, after: int, *, is_closed: bool) -> InnerRows:
     async def inner_rows(given: Row, run: Run, wanted: int) -> Sequence[Row]:
         cache, key = run.shared if is_closed else run.local, (given, min(wanted, ROWS_MAX + 1))
         memo: _Memo = cache.get(rows_of) or cache.setdefault(rows_of, _Memo())
-        if is_new := _PLAIN.issuperset(map(type, given)) and not run.meter.is_heavy:
+        if is_new := memo.is_useful and _PLAIN.issuperset(map(type, given)) and not run.meter.is_heavy:
             while key in memo.pending and type(run.reader) is Lockstep:
                 await run.reader.get(())  # the first run may belong to an outer lockstep, which a read reaches too
             if (known := memo.rows.get(key)) is not None:
+                memo.hits += 1
                 if run.meter.spend(1):
                     await run.pause()
                 return known

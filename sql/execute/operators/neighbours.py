@@ -11,10 +11,11 @@ Invariants:
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.plan.tree.scans import SPAN_COST
 from dsdb.sql.ports.transactions import SpanScan
 
 LOOKUPS_MIN = 32
@@ -42,7 +43,7 @@ class Neighbours:
         """Do what `Reader.scan_many` does."""
         gap = run.shared.get(self, GAP_FIRST)
         if len(scans) < LOOKUPS_MIN or gap > GAP_MAX or not _differ_only_in_beginning(scans):
-            return await run.reader.scan_many(scans)
+            return await _each_alone(scans, run)
         first = max(scans, key=lambda scan: scan.span.end) if scans[0].reverse else min(scans, key=lambda scan: scan.span.start)
         limit = self._fitting(min(gap * len(scans) + (first.limit or ROWS_MAX), ROWS_MAX), run)
         [pairs] = await run.reader.scan_many([first._replace(limit=limit)])
@@ -54,8 +55,13 @@ class Neighbours:
         if self._count_read is not None:
             self._count_read(max(len(pairs) - sum(map(len, answered)), 0))
         rest = [scan for scan, own in zip(scans, found) if own is None]
-        others = iter(await run.reader.scan_many(rest) if rest else ())
+        others = iter(await _each_alone(rest, run) if rest else ())
         return [next(others) if own is None else own for own in found]
+
+
+def _each_alone(scans: Sequence[SpanScan], run: Run) -> Awaitable[Sequence[Pairs]]:
+    run.meter.spend(int(len(scans) * SPAN_COST))
+    return run.reader.scan_many(scans)
 
 
 def _differ_only_in_beginning(scans: Sequence[SpanScan]) -> bool:

@@ -334,7 +334,9 @@ class ScanReader:
         count = sum(map(len, found))
         if self._count_read is not None:
             self._count_read(count)
-        if run.meter.spend(count + (len(found) - 1) * int(SPAN_COST)):
+        # A request's first span is free, except in lockstep, where each run has one.  `Neighbours` counts the spans that it begins.
+        begun = 0 if self._neighbours else len(found) - (type(run.reader) is not Lockstep)
+        if run.meter.spend(count + begun * int(SPAN_COST)):
             await run.pause()
         return found
 
