@@ -96,7 +96,8 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     """
     if not isinstance(node, Select) or not node.joins or any(join.side.extends_left for join in node.joins):
         return node
-    own, select, values = set(node.item_columns), node, _pinned_values(node, context)
+    # A sub-query without a LIMIT may become a join, which its outer columns in ON would prevent.
+    own, select, values = set(node.item_columns), node, _pinned_values(node, context, by_outer_rows=node.limit is not None)
 
     def replaced(conditions: list[Scalar], names: Set[str], learnt: dict[str, Scalar]) -> list[Scalar]:
         for at, condition in enumerate(conditions):
@@ -120,13 +121,18 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     return select
 
 
-def _pinned_values(select: Select, context: Context) -> dict[str, Scalar]:
-    """Return the values that some columns have in all rows of a SELECT without right and full joins."""
+def _pinned_values(select: Select, context: Context, *, by_outer_rows: bool = False) -> dict[str, Scalar]:
+    """Return the values that some columns have in all rows of a SELECT without right and full joins.
+
+    by_outer_rows: a column of an outer query counts as a value.
+    """
     joins = [join for join in select.joins if join.side is JoinSide.INNER]
     certain = [*conjuncts_of(select.where), *[each for join in joins for each in conjuncts_of(join.on)]]
     certain += [each for item in preserved_items(select) if isinstance(item, TableInput) for each in context.sources[item.name].filters]
     own, pairs = set(select.item_columns), [pair for each in certain for pair in _equated(each)]
-    return {side.name: other for side, other in pairs if side.name in own and isinstance(other, Constant | Parameter)}
+    outer = [(side, other) for side, other in pairs if by_outer_rows and isinstance(other, ColumnRef) and other.name not in own]
+    values = [(side, other) for side, other in pairs if isinstance(other, Constant | Parameter)]
+    return {side.name: other for side, other in (*outer, *values) if side.name in own}
 
 
 def drop_pinned_keys(node: Relational, context: Context) -> Relational:
@@ -136,7 +142,7 @@ def drop_pinned_keys(node: Relational, context: Context) -> Relational:
     """
     if not isinstance(node, Select) or len(node.order) < 2 or node.distinct_on or node.group:
         return node
-    values = {} if any(join.side.extends_left for join in node.joins) else _pinned_values(node, context)
+    values = {} if any(join.side.extends_left for join in node.joins) else _pinned_values(node, context, by_outer_rows=True)
 
     def is_pinned(key: Scalar) -> bool:
         return isinstance(key, ColumnRef) and key.name in values and have_one_equality(key.type, values[key.name].type)

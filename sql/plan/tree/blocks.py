@@ -47,7 +47,7 @@ from dsdb.sql.plan.operators import DuckdbWork, JoinKind, Operator, Scan, walk_p
 from dsdb.sql.plan.rewrites.filters import condition_below
 from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
 from dsdb.sql.plan.tree.joins import From, nested_loop, plan_from
-from dsdb.sql.plan.tree.results import finished, limited, rows_of
+from dsdb.sql.plan.tree.results import finished, limited, rows_of, sorted_count
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
 from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, NoOrderError, Order, Request, Scope
@@ -70,6 +70,8 @@ def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
     kept = [each for each, pushed in zip(request.conditions, below) if pushed is None]
     rest = Request((*conjuncts_of(select.where), *[each for each in below if each is not None]), rows=request.rows)
     select = replace(select, limit=None) if is_barrier(select.limit) else select
+    if request.order and select.order and _has_order(select, request.order):
+        request = request._replace(order=())
     if request.order and (select.order or select.counts or select.distinct_on):
         raise NoOrderError
     if all(column_of(element.value) for element in request.order):
@@ -81,6 +83,12 @@ def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
         order = with_sorted_values(request.order, partial(with_columns, values=dict(select.outputs)))
         plan = finished(plan_from(select, scope, rest._replace(order=order)), select, scope)
     return filtered(plan, kept, scope)
+
+
+def _has_order(select: Select, order: Order) -> bool:
+    """Tell whether a SELECT's ORDER BY begins with an order of its outputs."""
+    wanted = with_sorted_values(order, partial(with_columns, values=dict(select.outputs)))
+    return all(column_of(each.value) for each in wanted) and sorted_count(wanted, written_order(select)) == len(order)
 
 
 def _first_of_one_key(select: Select, request: Request) -> Select:

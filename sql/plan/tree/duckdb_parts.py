@@ -296,6 +296,9 @@ def _pairs(operator: Operator, runs: float, scope: Scope, outer: Operator | None
     source = operator.source if isinstance(operator, Unary) else None
     each_row, pairs = runs if source is None else runs * source.estimate.rows, 0.0
     inner = operator.inner if isinstance(operator, NestedLoop) else None
+    if (isinstance(operator, NestedLoop) and not operator.arguments.columns) or (isinstance(operator, HashJoin) and not operator.keys):
+        # DuckDB makes all rows of a cross join, also if a LIMIT takes few.
+        pairs += each_row * operator.inner.estimate.rows
     for part in operator.parts:
         if isinstance(part, Subplan) and part.is_constant:
             pairs += _pairs(part.plan, 1.0, scope)

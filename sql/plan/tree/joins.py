@@ -41,7 +41,7 @@ from dsdb.sql.ir.scalars import (
     sorted_values,
 )
 from dsdb.sql.plan.estimates.selectivity import OTHER_SHARE
-from dsdb.sql.plan.operators import Arguments, Estimate, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Scan, Values
+from dsdb.sql.plan.operators import Arguments, Estimate, Filter, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.filters import rejects_nulls
 from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
 from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, is_correlated, plan_scalar, with_scalars
@@ -315,7 +315,7 @@ class _JoinSearch:
             plans: list[Operator] = []
             if item.needs or item.may_repeat:
                 with suppress(NoOrderError):
-                    plans.append(self._nested_loop(outer, at, on, ordered))
+                    plans.append(self._with_late_queries(self._nested_loop(outer, at, on, ordered), at, on, ordered))
             if not item.needs and not ordered.order and not (plans and _is_lookup(outer, plans[0])):
                 plans += self._hash_and_merge_joins(outer, at, on, plans[0].estimate.rows if plans else None)
             if not plans:
@@ -338,7 +338,17 @@ class _JoinSearch:
             self._plans[key] = cheaper_executor(node, scope.plan(node, request), scope, request)
         return self._plans[key]
 
-    def _nested_loop(self, outer: Operator, at: int, on: Sequence[_Condition], ordered: Request) -> Operator:
+    def _with_late_queries(self, loop: NestedLoop, at: int, on: Sequence[_Condition], ordered: Request) -> Operator:
+        """Test sub-queries after a nested loop if they only filter its inner rows.  The loop can then read for many rows at once."""
+        if not isinstance(loop.inner, Filter) or loop.kind is not JoinKind.INNER or loop.has_effects or loop.source.estimate.is_single:
+            return loop
+        if not (late := [each.node for each in on if has_query(each.node)]):
+            return loop
+        plain = self._nested_loop(loop.source, at, [each for each in on if not has_query(each.node)], ordered)
+        plan = filtered(plain, late, self._scope)
+        return plan if self._cost(plan) < self._cost(loop) or math.isclose(self._cost(plan), self._cost(loop)) else loop
+
+    def _nested_loop(self, outer: Operator, at: int, on: Sequence[_Condition], ordered: Request) -> NestedLoop:
         item = self._items[at]
         scope, arguments = self._scope.with_arguments(item.needs.union(*(condition.names for condition in on)) - item.names)
         has_effects = item.has_effects or any(condition.has_effects for condition in on)

@@ -31,6 +31,12 @@ NAMES = list(dict.fromkeys(rule.__name__ for order in LISTS for rule, _ in getat
 
 EFFECTS = [
     (
+        "imply_equalities",
+        "rows",
+        "SELECT (SELECT t.id FROM posts p JOIN tasks t ON t.size = p.author WHERE p.author = u.id ORDER BY t.id LIMIT 1) FROM users u",
+        "(size = u.id)",
+    ),
+    (
         "drop_pinned_keys",
         "rows",
         "SELECT p.id FROM users u JOIN posts p ON p.tenant = u.tenant WHERE p.tenant = 2 ORDER BY u.tenant, p.stars, u.id",
@@ -273,6 +279,11 @@ TRAPS = [
     "SELECT * FROM (SELECT p.id, u.name FROM posts p FULL JOIN users u ON u.id = p.id + 9 WHERE p.stars IS DISTINCT FROM 1) v "
     "LEFT JOIN tasks t ON t.id = v.id WHERE v.name IS NULL OR v.id IS NULL OR v.id < 3",
     "SELECT u.id, (SELECT count(*) FROM (SELECT t.id FROM tasks t FULL JOIN posts p ON p.id = t.owner) v WHERE v.id = u.id) FROM users u",
+    "SELECT (SELECT count(*) FROM posts p JOIN tasks t ON t.size = p.author WHERE p.author = u.tenant LIMIT 1) FROM users u",
+    "SELECT u.id, s.* FROM users u, LATERAL (SELECT p.id, t.id FROM posts p LEFT JOIN tasks t ON t.owner = p.author "
+    "WHERE p.author = u.tenant ORDER BY p.author, p.id LIMIT 2) s",
+    "SELECT * FROM (SELECT id, stars FROM posts ORDER BY stars DESC, id LIMIT 30) p WHERE id > 9 ORDER BY stars DESC, id LIMIT 4",
+    "SELECT * FROM (SELECT id, stars FROM posts ORDER BY stars DESC, id LIMIT 30) p ORDER BY stars, id LIMIT 4",
     # NULLs that a partial index lacks.
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",

@@ -102,6 +102,12 @@ def test_duckdb_takes_over_if_the_first_input_has_rows(database):
         ("SELECT id FROM sites s WHERE EXISTS (SELECT FROM visits WHERE id < s.id)", 1),
         ("SELECT id, NOT EXISTS (SELECT FROM visits WHERE site > s.id) FROM sites s", 1),
         ("SELECT (SELECT count(*) FROM (SELECT * FROM visits WHERE id < s.id ORDER BY id DESC LIMIT 1) q) FROM sites s", 1),
+        ("SELECT * FROM (SELECT DISTINCT code FROM visits ORDER BY code DESC) v ORDER BY code DESC LIMIT 5", 20),
+        (
+            "SELECT (SELECT b.id FROM visits a JOIN visits b ON b.id = a.id WHERE a.id = s.id ORDER BY b.id, a.site LIMIT 1) "
+            "FROM sites s WHERE s.id = 200",
+            2,
+        ),
         ("SELECT id, row_number() OVER (PARTITION BY site ORDER BY site, id) FROM visits ORDER BY site, id LIMIT 1", 20),
         (
             "SELECT v.id FROM sites s, LATERAL (SELECT a.* FROM visits a FULL JOIN sites b ON b.id = a.site WHERE a.site = s.id) v "
@@ -144,3 +150,22 @@ def test_duckdb_scans_one_side_of_a_union_whose_rows_then_look_up_others(databas
     shown = plan(database, f"SELECT (SELECT id FROM visits WHERE id > u.id AND site > 0 ORDER BY id LIMIT 1) FROM ({sides}) u")
     assert "Append" in shown, shown
     assert "Custom Scan (Engine)" in shown, shown
+
+
+def test_the_first_rows_of_a_large_cross_join_come_from_the_row_executor(database):
+    query = "SELECT a.id, b.id FROM visits a, visits b WHERE a.size < 5 AND b.seconds < 400 ORDER BY a.id, b.id LIMIT 3"
+    assert answer(database, query, "auto") == [(1, 1), (1, 2), (1, 3)]
+    assert plan(database, query).startswith("Limit")
+
+
+def test_a_sub_query_that_only_filters_stands_above_the_lookups(database):
+    query = """SELECT v.id FROM sites s JOIN visits v ON v.id = s.id WHERE s.id < 40
+        AND (v.seconds = 3 OR EXISTS (SELECT FROM sites t WHERE t.id = v.site + 280 AND t.owner = s.owner + 1))"""
+    assert visits_read(database, query, "rows") < 50
+    assert plan(database, query, "rows").splitlines()[1].startswith("  Filter: "), plan(database, query, "rows")
+
+
+def test_a_trial_counts_the_spans_that_it_begins(database):
+    query = "SELECT id, (SELECT id FROM visits WHERE site = s.id ORDER BY id LIMIT 1) FROM sites s"
+    assert budget(database, query) > 300 * 5, "the rows and runs alone fit"
+    assert "after the rows were given up" in plan(database, query)
