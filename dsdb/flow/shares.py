@@ -11,7 +11,7 @@ import itertools
 import statistics
 import zlib
 from bisect import bisect_left, bisect_right
-from collections import Counter
+from collections import Counter, defaultdict, deque
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -25,8 +25,8 @@ ROUNDS_MAX = 8
 """Passes over the ranges that even the loads out."""
 SLOW_TIMES = (2.0, 4.0)
 """A node that takes so many times as long as the others gets half of their share, or a quarter."""
-SMOOTHING = 0.2
-"""The weight of the last stage in a node's slowness."""
+TIMED_STAGES = 9
+"""A node's slowness is the median of so many stages.  Each change of the shares makes nodes read rows that they have not cached."""
 TIMED_S = 0.05
 """The time of a shorter task says little about its node."""
 
@@ -100,7 +100,7 @@ class NodeSpeeds:
     """How long each node has lately taken for its rows, compared with the others.  One for each gateway."""
 
     def __init__(self) -> None:
-        self._slowness: dict[NodeId, float] = {}
+        self._slowness = defaultdict[NodeId, deque[float]](lambda: deque([1.0] * TIMED_STAGES, TIMED_STAGES))
 
     def note(self, tasks: Mapping[NodeId, tuple[int, float]]) -> None:
         """Note the rows that each task of a stage has read, and its seconds."""
@@ -111,9 +111,9 @@ class NodeSpeeds:
         times = {node: seconds / (rows + usual_rows + 1) for node, (rows, seconds) in tasks.items()}
         usual = statistics.median_low(times.values())
         for node, own in times.items():
-            before = self._slowness.get(node, 1.0)
-            self._slowness[node] = before + SMOOTHING * (min(own / usual, 2 * SLOW_TIMES[-1]) - before)
+            self._slowness[node].append(own / usual)
 
     def weight(self, node: NodeId, *, is_busy: bool) -> float:
         """Return the share of a node, compared with a usual one.  is_busy: its clients' statements wait for its event loop."""
-        return 0.5 ** (is_busy + sum(self._slowness.get(node, 1.0) >= times for times in SLOW_TIMES))
+        slowness = statistics.median(self._slowness[node])
+        return 0.5 ** (is_busy + sum(slowness >= times for times in SLOW_TIMES))

@@ -69,7 +69,7 @@ def test_a_slow_node_gets_less_until_it_is_fast_again() -> None:
             speeds.note({ONE: (1_000, 1.0), TWO: (1_000, 1.1), THREE: (rows, seconds)})
         return [speeds.weight(node, is_busy=False) for node in (ONE, TWO, THREE)]
 
-    assert weights_after(1, 1_000, 3.0) == [1.0, 1.0, 1.0]
+    assert weights_after(3, 1_000, 30.0) == [1.0, 1.0, 1.0]
     assert weights_after(10, 1_000, 3.0) == [1.0, 1.0, 0.5]
     assert weights_after(10, 500, 10.0) == [1.0, 1.0, 0.25]
     assert weights_after(15, 250, 0.5) == [1.0, 1.0, 1.0]
