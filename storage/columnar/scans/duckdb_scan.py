@@ -28,6 +28,7 @@ from dsdb.storage.columnar.caches.column_cache import Cover, merged_bytes
 from dsdb.storage.columnar.format.chunk import Patch
 from dsdb.storage.columnar.format.directory_entry import Extents
 from dsdb.storage.columnar.scans.merge import (
+    FEW_ROWS_MAX,
     OVERLAY_BYTES_MAX,
     REGIONS_AT_ONCE_MAX,
     Columns,
@@ -258,6 +259,12 @@ def _is_overlaid(region: Region) -> bool:
     return _has_base(region) and region.is_whole and bool(region.over[0])
 
 
+def _unchanged_rows(region: Region) -> slice | None:
+    """Return the rows of a region if they are many successive rows of its block, as at the ends of a span."""
+    is_plain = region.entry is not None and not region.over[0] and region.block_row_count > FEW_ROWS_MAX
+    return region.rows if is_plain and isinstance(region.rows, slice) else None
+
+
 def _has_base(region: Region) -> bool:
     """Return whether the table includes the block's own columns, because some of its rows are visible."""
     return region.decoded is not None and region.entry is not None and region.row_count > len(region.over[0])
@@ -353,6 +360,10 @@ class _TableBuilder:
 
     def _pieces(self, region: Region, over: Sequence[Patch], part: Columns, forms: Sequence[int]) -> tuple[list[Sequence[pa.Array]], bool]:
         """Return the columns of each piece of a region, as in `_pieces_of`, and whether columns of its block had to be decoded."""
+        if region.decoded is None and (rows := _unchanged_rows(region)) is not None:
+            assert region.entry is not None
+            arrays, is_decoded = whole_block_columns(self._blocks, region.entry, part, self._dictionaries, forms)
+            return [[array[rows] for array in arrays]], is_decoded
         if region.decoded is None:
             return [region_batch(self._blocks, region, over, part, self._dictionaries).columns], True
         pieces, is_decoded = [], False
