@@ -282,6 +282,8 @@ class _Task:
                 is_restricted=scan.is_restricted,
                 passing=None if scan.passing_sql is None else partial(self._passing, scan),
             )
+        for name in self._stage.key_inputs:
+            inputs[name].is_joined = False
         await transfer_keys(inputs, self._stage.edges, LARGE_ROWS_MIN, self._duckdb.threads)
         return inputs
 

@@ -124,6 +124,8 @@ class Stage(msgspec.Struct, frozen=True, kw_only=True):
     """Expected rows."""
     is_scan: bool = False
     """Whether its query only returns columns of its first scan, and so need not run."""
+    key_inputs: tuple[str, ...] = ()
+    """The inputs that the query does not read."""
 
 
 class StageGraph(NamedTuple):

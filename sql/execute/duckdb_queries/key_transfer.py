@@ -33,6 +33,8 @@ WHOLE_ROWS_MAX = 1_000_000
 """Most rows find a partner in a whole table, and the keys of a larger one take long to collect."""
 PASSING_SHARE_MAX = 0.3
 """If more rows pass a filter, copying them costs more than it saves."""
+SENT_SHARE_MAX = 0.8
+"""The same for a filter whose join is in a later stage.  Each row that it drops need not be sent there."""
 CONDITIONS_SHARE = 0.5
 """The share of its rows that a table's own conditions are taken to leave, without an estimate.  It decides only the order of the tables."""
 LISTED_KEYS_MAX = 10_000
@@ -45,6 +47,7 @@ class Filter(NamedTuple):
     share: float
     column: str
     keys: KeyFilter
+    share_max: float = PASSING_SHARE_MAX
 
 
 class JoinInput(msgspec.Struct, kw_only=True):
@@ -62,6 +65,8 @@ class JoinInput(msgspec.Struct, kw_only=True):
     """Returns some columns of those of its rows that pass its conditions, if it has any."""
     passing_share: float = CONDITIONS_SHARE
     """The share of its rows that are expected to pass these."""
+    is_joined: bool = True
+    """Whether the query reads it.  Otherwise it only gives keys."""
     filters: list[Filter] = []
     """The keys of the inputs before it."""
 
@@ -117,7 +122,7 @@ def _bound(column_id: int, keys: KeyFilter) -> ColumnBound:
 async def filtered_rows(table: pa.Table, filters: Sequence[Filter], threads_max: int) -> pa.Table:
     """Apply the filters that few rows pass, to parts of a table in parallel.  The result keeps its place in the statement's memory."""
     tried = [each._replace(share=each.keys.share(table.column(each.column))) for each in filters if _has_keys(table, each.column)]
-    keys = [(each.column, each.keys) for each in sorted(tried, key=lambda each: each.share) if each.share <= PASSING_SHARE_MAX]
+    keys = [(each.column, each.keys) for each in sorted(tried, key=lambda each: each.share) if each.share <= each.share_max]
     if not keys:
         return table
     size = max(math.ceil(table.num_rows / threads_max), THREAD_ROWS_MIN)
@@ -153,6 +158,7 @@ def _filters(keys: pa.Table, kept_share: float, edges: Sequence[KeyEdge], inputs
     for edge in edges:
         target, own = inputs[edge.target].table, made[edge.source_column]
         share = kept_share if target is None or not _has_keys(target, edge.target_column) else own.share(target.column(edge.target_column))
-        if target is None or share <= PASSING_SHARE_MAX:
-            found.append((edge.target, Filter(share, edge.target_column, own)))
+        share_max = PASSING_SHARE_MAX if inputs[edge.source].is_joined else SENT_SHARE_MAX
+        if target is None or share <= share_max:
+            found.append((edge.target, Filter(share, edge.target_column, own, share_max)))
     return found

@@ -49,6 +49,7 @@ from dsdb.sql.ports.stages import ColumnCall, KeyEdge, SideTable
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import narrow_type
 
 RELATIONS_MAX = 1_000
 """A query with more relational nodes gets no graph, because the time to plan one grows with the square of their depth."""
@@ -136,7 +137,7 @@ class _Printer:
             )
         if source in self._builder.stages:
             if source not in self.stages:
-                self.stages[source] = self._stage(self._builder.stages[source])
+                self.stages[source] = self._stage(self._builder.stages[source], is_sorted=order is not None)
             if order is not None:
                 self.stages[source] = msgspec.structs.replace(self.stages[source], sampled=order.name)
             source = self.stages[source].name
@@ -148,7 +149,7 @@ class _Printer:
             name=name, source=source, kind=planned.kind, columns=columns, bucket_sql=bucket_sql, order=order, keys=_spelled(planned, keys)
         )
 
-    def _stage(self, planned: PlannedStage) -> Stage:
+    def _stage(self, planned: PlannedStage, *, is_sorted: bool) -> Stage:
         builder, uses = self._builder, Counter(_input_names(planned.query))
         edges = self._own_edges(planned.query, uses)
         names = list(uses)
@@ -161,7 +162,11 @@ class _Printer:
         with large_values_as_tables() as large_values:
             views = {name: view_sql(leaf, self._parameters) for name, leaf in leaves.items()}
             sql, scaled = self._sql(planned.query, views), self._scaled(planned.query, leaves)
-        schema = pa.schema([pa.field(name, arrow_type(value.type)) for name, value in planned.query.outputs])
+        leaf = builder.leaf_of(planned.rows.item)
+        is_scan = leaf is not None and not leaves[leaf].filters and not self._request.calls.get(leaf)
+        # A scan has its decimals in 64 bits, so they are sent so.  Arrow cannot compare these, which an exchange for a sort does.
+        types = [arrow_type(value.type) for value in planned.query.values]
+        schema = pa.schema(zip(planned.query.columns, map(narrow_type, types) if is_scan and not is_sorted else types))
         return Stage(
             name=f"s{len(self.stages) + 1}",
             sql=sql,
@@ -173,9 +178,8 @@ class _Printer:
             functions=functions_in(sql),
             scaled=scaled,
             rows=planned.rows.size,
-            is_scan=(leaf := builder.leaf_of(planned.rows.item)) is not None
-            and not leaves[leaf].filters
-            and not self._request.calls.get(leaf),
+            key_inputs=tuple(names[len(uses) :]),
+            is_scan=is_scan,
         )
 
     def _sql(self, query: Query, views: Mapping[str, str]) -> str:
