@@ -65,6 +65,18 @@ _KEYS = (
 )
 """The two sides of equalities."""
 _GROUPED = ("k", "j", "x", "e", "id", "id % 5", "lower(x)", "k + j", "k::float8", "j > 2")
+_JOINED_TO = ("a.j", "a.id", "b.j")
+_JOINED_KEYS = ("b.x", "b.k", "lower(b.x)", "b.id % 3", "a.j", "a.k", "a.x", "a.j % 2", "a.j + b.j")
+_JOINED_AGGREGATES = (
+    *("count(*)", "count(a.k)", "count(DISTINCT a.j)", "sum(a.j)", "sum(a.k)", "sum(DISTINCT a.j)", "min(a.x)", "max(a.k)", "max(b.j)"),
+    *("avg(a.j)", "avg(a.id) FILTER (WHERE a.j > 2)", "sum(a.j * 1.5 - a.id)", "avg(a.j * 0.25)", "sum(a.j / 3.0)", "sum(a.j::float8)"),
+    *("sum(CASE WHEN a.j > 2 THEN a.id END)", "sum(a.j) + count(*) FILTER (WHERE a.k = 1)", "array_agg(a.id ORDER BY a.id)"),
+)
+_OVER_GROUPS = (
+    "rank() OVER (ORDER BY count(*))",
+    "sum(sum(a.j)) OVER (PARTITION BY {0})",
+    "(SELECT count(*) FROM plain WHERE x = {0}::text)",
+)
 _VOLATILE = (
     "WITH w AS (SELECT id, random() AS r FROM plain) SELECT count(*), count(*) FILTER (WHERE a.r <> b.r) FROM w a JOIN w b USING (id)",
     "WITH w AS (SELECT id FROM {0} a WHERE random() < 0.5) SELECT (SELECT count(id) FROM w) - (SELECT count(id + 1) FROM w)",
@@ -193,6 +205,8 @@ class ExchangeQueries:
         if chance.random() < 0.3:
             text = chance.choice((*_VOLATILE, *_RARE, *BY_TYPE)).format(rows)
             return Query(f"{self._head()}SELECT * FROM ({text}) v" if self._withs else text)
+        if chance.random() < 0.2:
+            return Query(self._grouped_join())
         if chance.random() < 0.04:
             # Clients expect the sides of UNION ALL one after the other.
             return Query(f"{self._head()}SELECT 2, id FROM {rows} a UNION ALL SELECT 1, j FROM plain UNION ALL SELECT 3, 0", (0,))
@@ -206,6 +220,19 @@ class ExchangeQueries:
             # The order of e shows in that of the other columns.
             keys, order = self._all_keys("e"), list(range(4))
         return Query(f"{self._head()}SELECT {self._shown()} FROM {rows} a{' ORDER BY ' * bool(keys)}{', '.join(keys)}", tuple(order))
+
+    def _grouped_join(self) -> str:
+        """Make groups over a join of tables, by columns of one that the aggregates seldom read."""
+        chance = self._chance
+        a, b, c = chance.choices(list(WIDTHS), k=3)
+        equalities = chance.sample(("a.k = b.id", "a.j = b.id", "a.k = b.k", "a.x = b.x", "a.j = b.j"), chance.choice((1, 1, 1, 2)))
+        rows = f"{a} a JOIN {b} b ON {' AND '.join(equalities)}{self._perhaps(f' JOIN {c} c ON c.id = {chance.choice(_JOINED_TO)}')}"
+        where = self._perhaps(f" WHERE {chance.choice(('b.j > 2', 'a.j < b.j', 'a.id > 9 OR b.k = 1', 'a.id IN (SELECT k FROM plain)'))}")
+        keys = [chance.choice(("b.id", "b.id", "b.x", "b.j")), *chance.sample(_JOINED_KEYS, chance.choice((0, 1, 2)))]
+        outputs = [*keys, *chance.sample(_JOINED_AGGREGATES, chance.randint(0, 3))]
+        outputs += [chance.choice(_OVER_GROUPS).format(keys[0])] if chance.random() < 0.3 else []
+        having = self._perhaps(f" HAVING {chance.choice(('count(*) > 1', 'max(a.j) > (SELECT min(j) FROM plain)', f'{keys[0]} IS NULL'))}")
+        return f"SELECT {self._perhaps('DISTINCT ', 0.1)}{', '.join(outputs)} FROM {rows}{where} GROUP BY {', '.join(keys)}{having}"
 
     def copy(self) -> tuple[str, Query]:
         """Make a statement that writes the rows of a query, and a query for what it has written."""

@@ -34,7 +34,7 @@ from dsdb.node.node_config import QUERY_BYTES
 from dsdb.sql.duckdb.runtime import spool
 from dsdb.sql.errors import OutOfMemoryError, SerializationError, SqlError
 from dsdb.sql.plan import strategy
-from dsdb.sql.plan.exchanges import builder, sizes
+from dsdb.sql.plan.exchanges import builder, early_groups, sizes
 from dsdb.sql.plan.exchanges import queries as exchange_queries
 from dsdb.sql.ports.transactions import ExchangeBrokenError
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account, clear_frames
@@ -173,6 +173,8 @@ class ExchangeSimulation(Simulation):
             (exchange, "SPREAD_RUN_ROWS", 1),
             (sizes, "KEY_SHARE_MAX", 1.0),
             (exchange_queries, "EQUAL_ROWS_MIN", 0.2),
+            (early_groups, "WIDE_KEYS_BYTES", 0),
+            (early_groups, "FINER_TIMES_MAX", 1e9),
             (task, "LARGE_ROWS_MIN", 0),
         ):
             wrap(module, name, lambda _, value=value: value)

@@ -43,6 +43,7 @@ from dsdb.sql.plan.duckdb_plans.partial import first_rows
 from dsdb.sql.plan.exchanges.builder import GATEWAY_ROWS, StageBuilder, after_work
 from dsdb.sql.plan.exchanges.clauses import Clauses, PlannedSelect
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, EVERYWHERE, ONE_NODE, Rows, hash_alike, hashed_by
+from dsdb.sql.plan.exchanges.early_groups import with_early_groups
 from dsdb.sql.plan.exchanges.joins import Conjunct, Joins, Operand, pairs_between, with_placed_rows
 from dsdb.sql.types.sql_type import BIGINT
 
@@ -146,6 +147,7 @@ class Planner:
         return self._builder.derived(Select(self._builder.outputs(rows.columns), rows.item, is_distinct=True), DIVIDED, size)
 
     def _select(self, select: Select, needed: Collection[str], *, is_result: bool = False) -> Rows:
+        select = with_early_groups(select, self._builder)
         is_plain_rows = not is_grouped(select) and not window_calls(*select.results) and not select.is_distinct
         first = None if is_grouped(select) else first_rows(select, self._tree)
         select = self._without_star(replace(select, ctes=()), needed)
