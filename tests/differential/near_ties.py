@@ -84,6 +84,8 @@ class Generator:
         chosen = self._one("", "", "", " FILTER (WHERE j > 0)")
         plain = [f"{self._one('sum', 'sum', 'count')}({self.column()}){over}::numeric", f"max({self._one(*'ijd')}){over}"]
         plain.append(f"{self._one('sum', 'avg')}(CASE WHEN i > 0 THEN d {self._one('', '', 'ELSE 0.10')} END){over}")
+        divisor = self._one("2", "(-8)", "100.0", "1024", "0.04", "10000", "1e9", "3")
+        plain += [f"{self._one('sum', 'sum', 'avg')}({self.column()}::numeric / {divisor}){chosen}{over}"] * 2
         return [*[f"avg({self.column()}){chosen}{over}" for _ in range(3)], *plain]
 
     def formula(self, terms: Sequence[str], depth: int = 2) -> str:

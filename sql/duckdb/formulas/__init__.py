@@ -7,6 +7,7 @@ operands are numbers that DuckDB has, and doubles tell almost always how it comp
     estimates        a double near its value, and a bound of the error
     decisions        comparisons, tests for NULL and rounding by estimates; the exact form takes the rows that they leave open
     doubles          the exact cast to double precision
+    divided_sums     a sum of quotients by a constant such as 100 divides no row
     offers           inner queries give the leaves of their outputs to outer ones
     join_keys        the comparisons that stay exact, because DuckDB joins by them
     split_quotients  groups divide once for the rows that join with them

@@ -20,6 +20,7 @@ from dataclasses import replace
 
 from dsdb.sql.duckdb.formulas.candidates import with_candidate_extremes, with_late_outputs
 from dsdb.sql.duckdb.formulas.decisions import ROUNDINGS, uncast
+from dsdb.sql.duckdb.formulas.divided_sums import with_divided_sum
 from dsdb.sql.duckdb.formulas.estimates import deferred, estimate_of
 from dsdb.sql.duckdb.formulas.join_keys import with_join_comparisons, without_mark
 from dsdb.sql.duckdb.formulas.parts import UnfitError, is_costly, is_operation, leaf_for, skeleton_of, with_fixed_summands, with_leaves
@@ -83,7 +84,7 @@ def with_passed_leaves(query: Query, parameters: Sequence[Datum]) -> Query:
 
 
 def _with_fixed_summands(node: Scalar) -> Scalar | None:
-    return node if isinstance(node, SubQuery) else with_fixed_summands(node)
+    return node if isinstance(node, SubQuery) else with_fixed_summands(node) or with_divided_sum(node)
 
 
 class _Offers:

@@ -81,6 +81,7 @@ from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INT, NUMERIC, SqlType, TypeN
 
 with deferrable_imports():
     from dsdb.sql.duckdb.casts import duckdb_type
+    from dsdb.sql.duckdb.formulas.divided_sums import with_divided_sum
     from dsdb.sql.duckdb.formulas.parts import average_of, with_fixed_summands
     from dsdb.sql.duckdb.printer import render
     from dsdb.sql.plan.duckdb_plans.block_rows import block_rows, read_once
@@ -242,7 +243,8 @@ class _Splitter:
     def _final(self, node: Scalar) -> Scalar | None:
         """Replace an aggregate by one that combines partial results."""
         if isinstance(node, AggregateCall) and node.over is None:
-            return self._combined(node) if (fixed := with_fixed_summands(node)) is None else rewritten(fixed, self._final)
+            fixed = with_fixed_summands(node) or with_divided_sum(node)
+            return self._combined(node) if fixed is None else rewritten(fixed, self._final)
         return node if isinstance(node, SubQuery) else None
 
     def _combined(self, called: AggregateCall) -> Scalar:

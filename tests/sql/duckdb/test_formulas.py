@@ -22,6 +22,7 @@ from dsdb.sql.plan.runs.scaled_decimals import with_scaled_columns
 from dsdb.sql.plan.runs.stages import gateway_sql
 from dsdb.sql.plan.strategy import Distribute
 from dsdb.sql.table.table_rows import Row, primary_key, rows_of
+from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import INT, NUMERIC
 from tests.sql.select_session import FixedCatalog, SelectSession, table
 
@@ -213,3 +214,19 @@ def test_each_step_of_a_recursion_has_its_own_partitions_and_candidates() -> Non
     assert rows == [(24,)]
     step = "(SELECT k + 1, v + 1 FROM r WHERE k < 3 ORDER BY v / 3.0 DESC LIMIT 2)"
     assert run(f"WITH RECURSIVE r AS ({start} UNION ALL {step}) SELECT count(*), max(v) FROM r")[0] == [(9, 8)]
+
+
+@pytest.mark.parametrize("divisor", ["2", "-8", "100.0", "1024", "0.5", "0.04", "10000"])
+@pytest.mark.parametrize("dividend", ["x", "(x - 500) * 70000", "d", "d * x * x", "(d * (x % 2) * 0.0001)::numeric(7,6)"])
+def test_a_sum_of_exact_quotients_divides_no_row(python_rows: Counter[PythonUdf], dividend: str, divisor: str) -> None:
+    divided = f"({dividend})::numeric / {divisor}"
+    expected = dict[object, Decimal]()
+    for group, value in run(f"SELECT g, {divided} FROM t WHERE id > 300")[0]:
+        assert isinstance(value, Decimal)
+        expected[group] = EXACT.add(expected.get(group, 0), value)
+    python_rows.clear()
+    for is_local in (True, False):
+        rows, sql = run(f"SELECT g, sum({divided}) FILTER (WHERE id > 300) FROM t GROUP BY g", is_local=is_local)
+        assert {group: str(total) for group, total in rows} == {group: str(total) for group, total in expected.items()}
+        # The largest values of so wide a type would have rounded quotients.
+        assert "x * x" in dividend or ("quotient" not in sql and not python_rows.total())
