@@ -31,7 +31,7 @@ from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.exchanges import printing, sizes
-from dsdb.sql.plan.runs import late_materialisation, semi_joins, text_codes
+from dsdb.sql.plan.runs import late_materialisation, semi_joins, stages, text_codes
 from dsdb.sql.plan.tree import scans as planned_scans
 from dsdb.sql.ports.stages import TableScan
 from dsdb.storage.columnar.caches import column_cache
@@ -137,6 +137,7 @@ def small_sizes(seed: int = 1) -> Iterator[None]:
             (query_runner, "STEPS_ROWS_MIN", 4),
             (local_scans, "LARGE_ROWS_MIN", 1),
             (key_transfer, "PASSING_SHARE_MAX", 1),
+            (stages, "GAPS_ROWS_MIN", 4),
             (text_codes, "CODED_ROWS_MIN", 1),
             (scaled_scans, "SCALED_ROWS_MIN", 1),
             (strategy.Strategist, "choose", _distribute_sometimes),

@@ -65,8 +65,8 @@ class KeyFilter:
 
     def share(self, column: pa.ChunkedArray) -> float:
         """Estimate the share of a column's values that pass."""
-        chunks = [chunk for chunk in column.chunks if len(chunk)]
-        chunks = chunks[:: max(len(chunks) // SAMPLED_RUNS, 1)]
+        chosen = map(column.chunk, range(0, column.num_chunks, max(column.num_chunks // SAMPLED_RUNS, 1)))
+        chunks = [chunk for chunk in chosen if len(chunk)]
         distance = max(sum(map(len, chunks)) // SAMPLED_RUNS, SAMPLED_RUN_ROWS)
         runs = [values[at : at + SAMPLED_RUN_ROWS] for values in map(_view, chunks) for at in range(0, len(values), distance)]
         return float(self.passing(np.concatenate(runs)).mean()) if runs else 0.0

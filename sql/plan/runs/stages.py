@@ -14,6 +14,7 @@ from dataclasses import replace
 
 import pyarrow as pa
 
+from dsdb.sql.duckdb.dense_keys import with_gaps_in_keys
 from dsdb.sql.duckdb.evaluation_order import in_written_order
 from dsdb.sql.duckdb.formulas.offers import with_late_quotients
 from dsdb.sql.duckdb.large_values import large_values_as_tables
@@ -40,6 +41,8 @@ INPUT = "input"
 """Name of the scan in a leaf's query."""
 VIEW, GATEWAY, LOCAL = "view", "gateway", "local"
 """Keys of the texts that a plan caches."""
+GAPS_ROWS_MIN = 100_000
+"""Joins of fewer rows gain less from `dense_keys` than the longer query costs."""
 NO_KEYS: Mapping[str, pa.Array] = {}
 
 
@@ -192,20 +195,26 @@ def local_sql(
     """
     assert plan.gateway is not None, "a streaming plan has no query at the gateway"
     partly = [leaf.input_name for leaf in plan.leaves if selected in scanned[scan_name(leaf)].column_names]
-    name = ", ".join([LOCAL, str(is_narrow), *partly, *map(str, encoded)])
+    is_large = any(table.num_rows >= GAPS_ROWS_MIN for table in scanned.values())
+    name = ", ".join([LOCAL, str(is_narrow), str(is_large), *partly, *map(str, encoded)])
     kept = plan.texts.get(name)
     if kept is not None:
         return kept
     views = {leaf.input_name: view_sql(leaf, parameters, selected=selected if leaf.input_name in partly else None) for leaf in plan.leaves}
     with decimals.in_64_bits() if is_narrow else nullcontext():
-        text = query_sql(plan.gateway, parameters, views, encoded)
+        text = query_sql(plan.gateway, parameters, views, encoded, is_large=is_large)
     if not uses_parameters(plan):
         plan.texts[name] = text
     return text
 
 
-def query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, str], encoded: Collection[int] = ()) -> str:
-    """Print a query with its outputs in their types.  inputs: queries in place of some tables.  encoded: as of `local_sql`."""
+def query_sql(
+    query: Query, parameters: Sequence[Datum], inputs: Mapping[str, str], encoded: Collection[int] = (), *, is_large: bool = False
+) -> str:
+    """Print a query with its outputs in their types.
+
+    inputs: queries in place of some tables; encoded: as of `local_sql`; is_large: whether it may join many rows.
+    """
 
     def counted(count: Scalar | None, clause: str) -> Scalar | None:
         if has_query(count):
@@ -221,7 +230,8 @@ def query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, st
         return node
 
     query = with_joined_partitions(with_parameters(transformed(query, completed), parameters))
-    query = transformed(with_late_quotients(query, duckdb_sql), with_shared_summands)
+    query = with_late_quotients(query, duckdb_sql)
+    query = transformed(transformed(query, with_gaps_in_keys) if is_large else query, with_shared_summands)
     if isinstance(query, Select) and not query.is_star:
         values = [value if at in encoded else duckdb_text(_typed(value), value.type) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))
