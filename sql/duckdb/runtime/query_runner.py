@@ -49,7 +49,7 @@ with deferrable_imports():
     from dsdb.sql.duckdb.runtime.python_functions import DuckdbFunctions, with_uuids, without_uuids
     from dsdb.sql.duckdb.runtime.python_vectors import DuckdbWorkers, duckdb_workers, with_functions, with_results
     from dsdb.sql.duckdb.runtime.scaled_columns import ScaledColumns
-    from dsdb.sql.duckdb.runtime.submission import Submission, submission
+    from dsdb.sql.duckdb.runtime.submission import Submission, choose_submit
 
 T = TypeVar("T")
 
@@ -248,15 +248,15 @@ class DuckdbRunner:
         def select() -> pa.Table:
             database.functions.define_macros(connection, sql)
             if calls is None:
-                return _select(connection, sql, inputs, self.spool())
+                return database.select(connection, sql, inputs, self.spool())
             if sum(table.num_rows for table in inputs.values()) >= STEPS_ROWS_MIN:
                 split = database.splits.of(connection, sql, {name: table.column_names for name, table in inputs.items()}, calls[0])
                 # A step does not know the aliases of the SELECT from which it was taken.
                 with contextlib.suppress(duckdb.BinderException):
-                    if split is not None and (found := self._select_in_steps(connection, split, inputs, *calls)) is not None:
+                    if split is not None and (found := self._select_in_steps(database, connection, split, inputs, *calls)) is not None:
                         return found
             with with_functions(connection, sql, *calls) as text:
-                return _select(connection, text, inputs, self.spool())
+                return database.select(connection, text, inputs, self.spool())
 
         def stop() -> None:
             database.functions.end(number)
@@ -273,6 +273,7 @@ class DuckdbRunner:
 
     def _select_in_steps(
         self,
+        database: "_Database",
         connection: "duckdb.DuckDBPyConnection",
         split: Split,
         inputs: Mapping[str, pa.Table],
@@ -282,7 +283,7 @@ class DuckdbRunner:
         """Run a split query.  Return None if it must run whole: a step has no rows, or Arrow would change the type of a column."""
         tables, spool = dict(inputs), self.spool()
         for step in split.steps:
-            with with_functions(connection, step.sql, functions, workers) as text, _submission(connection, text, tables) as query:
+            with with_functions(connection, step.sql, functions, workers) as text, database.submission(connection, text, tables) as query:
                 if not all(_is_kept_in_arrow(type_) for type_ in query.types()[: step.kept]):
                     return None
                 with query.reader(_batch_rows(query, tables)) as reader:
@@ -294,7 +295,7 @@ class DuckdbRunner:
                     except SqlError as error:
                         raise workers.error or error from None
         with with_functions(connection, split.sql, functions, workers) as text:
-            return _select(connection, text, tables, self.spool())
+            return database.select(connection, text, tables, self.spool())
 
     async def _on_thread(
         self, connection: "duckdb.DuckDBPyConnection | None", work: Callable[[], T], stop: Callable[[], None] | None = None
@@ -360,8 +361,20 @@ class _Database:
         self._root = _open(limits, spill_directory)
         self.functions = DuckdbFunctions(self._root)
         self.splits = Splits()
+        self._submit = choose_submit(self._root)
         self._is_closed = False
         self.idle = [self._root.cursor() for _ in range(limits.connections)]
+
+    def submission(
+        self, connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table]
+    ) -> "contextlib.AbstractContextManager[Submission]":
+        """Make tables known for a query, with their UUIDs.  Raises DuckdbFaultError, duckdb.Error."""
+        return self._submit(connection, sql, {name: _with_uuids(table) for name, table in inputs.items()})
+
+    def select(self, connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
+        """Run a query, and read its result into a spool.  Blocks."""
+        with self.submission(connection, sql, inputs) as query, query.reader(_batch_rows(query, inputs)) as reader:
+            return _without_uuids(_read_all(reader.schema, _batches(reader), spool))
 
     def give_back(self, connection: "duckdb.DuckDBPyConnection", *, is_busy: bool) -> None:
         """Take back a connection.  is_busy: it still runs an abandoned query, so a new one replaces it."""
@@ -398,11 +411,6 @@ def _size(size_bytes: int) -> str:
     return f"{math.ceil(size_bytes / 1024)}KiB"
 
 
-def _select(connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
-    with _submission(connection, sql, inputs) as query, query.reader(_batch_rows(query, inputs)) as reader:
-        return _without_uuids(_read_all(reader.schema, _batches(reader), spool))
-
-
 def _batch_rows(query: "Submission", inputs: Mapping[str, pa.Table]) -> int:
     """Return the rows in a batch of a result, which may be as wide as all inputs together.  DuckDB does not limit its bytes."""
     made = INLINE_CHARS_MAX if any(f'"py {name}(' in query.sql for name in LENGTHENING) else 0
@@ -424,12 +432,6 @@ def mean_lengths(table: pa.Table) -> dict[str, float]:
             if found[name] * RESULT_BATCH_ROWS > RESULT_BATCH_BYTES:
                 found[name] = values.nbytes / (len(values) or 1)  # slower, but right for slices
     return found
-
-
-def _submission(
-    connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table]
-) -> "contextlib.AbstractContextManager[Submission]":
-    return submission(connection, sql, {name: _with_uuids(table) for name, table in inputs.items()})
 
 
 def _batches(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:

@@ -3,8 +3,8 @@
     SELECT c1 FROM input   ─▶   SELECT c1 FROM __duckdb_source_…       the table has this name while its handle exists
 
 DuckDB's public methods make a view of each table, in a transaction, and bind the query once for its types and again to run it.  That
-doubles the fixed cost of a query.  So this module, and no other, calls the methods on which these are built.  They may change with
-DuckDB's minor version, which is pinned.
+doubles the fixed cost of a query.  So this module, and no other, calls the private methods on which these are built.  Any release of
+DuckDB may change them, so `choose_submit` tries them first, and otherwise takes the public ones.
 
 Invariants:
 - An input's name changes wherever it is an identifier, also as an alias, and never within a literal.  No column may have such a name.
@@ -14,46 +14,85 @@ Not here: prepared statements.  DuckDB plans one over Arrow tables again for eac
 """
 
 import contextlib
+import logging
 import re
-from collections.abc import Iterator, Mapping
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple, TypeAlias
 
 import duckdb
 import pyarrow as pa
 
 from dsdb.sql.duckdb.runtime.duckdb_errors import DuckdbFaultError
 
+log = logging.getLogger("dsdb.flow")
+
 _TOKENS = re.compile(r"""('[^']*'|"[^"]*"|\w+)""")
 """Literals, quoted names and words.  A doubled quote ends one token and begins the next, which is of the same kind."""
 
 
 class Submission(NamedTuple):
-    """A SELECT whose inputs DuckDB knows.  Its methods block, and raise duckdb.Error."""
+    """A SELECT whose inputs DuckDB knows.  Its functions block, and raise duckdb.Error."""
 
-    connection: duckdb.DuckDBPyConnection
     sql: str
+    types: Callable[[], list[duckdb.sqltypes.DuckDBPyType]]
+    """Returns the types of the outputs.  This may bind the query an additional time."""
+    reader: Callable[[int], pa.RecordBatchReader]
+    """Starts the query, with batches of so many rows."""
 
-    def types(self) -> list[duckdb.sqltypes.DuckDBPyType]:
-        """Return the types of the outputs.  This binds the query an additional time."""
-        return self.connection._bind(self.sql)[1]
 
-    def reader(self, batch_rows: int) -> pa.RecordBatchReader:
-        """Start the query."""
-        return self.connection._submit(self.sql, None, "stream", batch_rows).arrow_reader()
+Submit: TypeAlias = Callable[[duckdb.DuckDBPyConnection, str, Mapping[str, pa.Table]], contextlib.AbstractContextManager[Submission]]
+"""Makes tables known for a query.  Raises DuckdbFaultError unless the text is one SELECT; duckdb.Error."""
+
+
+def choose_submit(connection: duckdb.DuckDBPyConnection) -> Submit:
+    """Return the private way to submit queries if it answers a small one rightly, and else the public way.  Blocks."""
+    try:
+        with _submit_privately(connection, "SELECT k + 1 FROM input", {"input": pa.table({"k": [1, 2, 3]})}) as query:
+            types = list(map(str, query.types()))
+            with query.reader(2) as reader:
+                found: object = (types, [batch.column(0).to_pylist() for batch in reader])
+    except (AttributeError, LookupError, TypeError, ValueError, duckdb.Error) as error:
+        found = error
+    if found == (["BIGINT"], [[2, 3], [4]]):
+        return _submit_privately
+    log.warning("small queries take longer, because the private methods of DuckDB %s have changed: %r", duckdb.__version__, found)
+    return _submit_publicly
 
 
 @contextlib.contextmanager
-def submission(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table]) -> Iterator[Submission]:
-    """Make tables known for a query.  Raises DuckdbFaultError unless the text is one SELECT; duckdb.Error."""
-    statements = connection.extract_statements(sql)
-    if len(statements) != 1 or statements[0].type != duckdb.StatementType.SELECT:
-        raise DuckdbFaultError(f"not one SELECT: {sql}")
+def _submit_privately(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table]) -> Iterator[Submission]:
+    _only_select(connection, sql)
     handles = {name: connection._register_source(table) for name, table in inputs.items()}
     try:
-        yield Submission(connection, _renamed(sql, {name: handle.name for name, handle in handles.items()}))
+        text = _renamed(sql, {name: handle.name for name, handle in handles.items()})
+        yield Submission(sql, lambda: connection._bind(text)[1], lambda rows: connection._submit(text, None, "stream", rows).arrow_reader())
     finally:
         # The traceback of an error would keep them.
         handles.clear()
+
+
+@contextlib.contextmanager
+def _submit_publicly(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table]) -> Iterator[Submission]:
+    statement = _only_select(connection, sql)
+    with contextlib.ExitStack() as views:
+        for name, table in inputs.items():
+            connection.register(name, table)
+            views.callback(_unregister, connection, name)
+        relation = connection.sql(statement)
+        yield Submission(sql, lambda: relation.types, relation.to_arrow_reader)
+
+
+def _only_select(connection: duckdb.DuckDBPyConnection, sql: str) -> duckdb.Statement:
+    statements = connection.extract_statements(sql)
+    if len(statements) != 1 or statements[0].type != duckdb.StatementType.SELECT:
+        raise DuckdbFaultError(f"not one SELECT: {sql}")
+    return statements[0]
+
+
+def _unregister(connection: duckdb.DuckDBPyConnection, name: str) -> None:
+    # After an internal error this fails too.  Report the first error.
+    with contextlib.suppress(duckdb.FatalException):
+        connection.unregister(name)
 
 
 def _renamed(sql: str, names: Mapping[str, str]) -> str:

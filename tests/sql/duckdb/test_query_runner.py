@@ -259,17 +259,17 @@ def test_an_empty_result_keeps_its_types(runner: DuckdbRunner) -> None:
 @pytest.mark.long
 def test_a_query_that_ignores_cancellation_does_not_block_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdb.sql.duckdb.runtime.query_runner.ABANDON_SECONDS", 0.1)
-    select, has_begun, may_end = query_runner._select, threading.Event(), threading.Event()
+    read_all, has_begun, may_end = query_runner._read_all, threading.Event(), threading.Event()
 
     def stubborn(*arguments):
         """Act as one long call of a function, during which DuckDB does not check for interrupts."""
         if not has_begun.is_set():
             has_begun.set()
             may_end.wait(60)
-        return select(*arguments)
+        return read_all(*arguments)
 
     async def main(runner: DuckdbRunner) -> None:
-        monkeypatch.setattr(query_runner, "_select", stubborn)
+        monkeypatch.setattr(query_runner, "_read_all", stubborn)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(runner.run, "SELECT 1", {})
             await trio.to_thread.run_sync(has_begun.wait, 60)
