@@ -32,6 +32,7 @@ from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import ScanCounts
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.references import REFERENCES, may_have_references
+from dsdb.storage.encoding.row_arrow import as_wide_type
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches, decode_datum
 from dsdb.storage.engine.cache_misses import CacheMiss, Place
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
@@ -146,7 +147,7 @@ class Scanner:
     ) -> None:
         """attempt: the transaction attempt that reads; overlay: its buffered writes.
 
-        for_duckdb: columns may have the cheapest types (dictionaries, 64-bit decimals), which may differ between chunks.
+        for_duckdb: columns may have the cheapest types (dictionaries, narrow decimals), which may differ between chunks.
         in_order: if False, chunks may be tables with a column that marks the rows that count (`PieceSnapshot.tables`).
         """
         self._source = source
@@ -389,4 +390,4 @@ def _all_selected(part: pa.RecordBatch | pa.Table) -> pa.Table:
 def _plain(array: pa.Array) -> pa.Array:
     if pa.types.is_dictionary(array.type):
         return array.dictionary_decode()
-    return array.cast(pa.decimal128(array.type.precision, array.type.scale)) if pa.types.is_decimal64(array.type) else array
+    return as_wide_type(array)

@@ -88,8 +88,7 @@ def field_name(column_id: int) -> str:
     return f"c{column_id}"
 
 
-NARROW_PRECISION_MAX = 18
-"""Most digits of a 64-bit decimal."""
+DECIMAL32_PRECISION_MAX, DECIMAL64_PRECISION_MAX = 9, 18
 _INTS = {2: pa.int16(), 4: pa.int32(), 8: pa.int64()}
 _FLOATS = {4: pa.float32(), 8: pa.float64()}
 _PLAIN_TYPES = {
@@ -138,10 +137,16 @@ def column_of_type(data_type: pa.DataType) -> LayoutColumn:
 
 
 def narrow_type(data_type: pa.DataType) -> pa.DataType:
-    """Return decimal64 for decimals of up to 18 digits, and other types unchanged."""
-    if pa.types.is_decimal128(data_type) and data_type.precision <= NARROW_PRECISION_MAX:
-        return pa.decimal64(data_type.precision, data_type.scale)
-    return data_type
+    """Return the shortest type for a decimal, which DuckDB reads without a copy, and other types unchanged."""
+    if not pa.types.is_decimal128(data_type) or data_type.precision > DECIMAL64_PRECISION_MAX:
+        return data_type
+    return (pa.decimal32 if data_type.precision <= DECIMAL32_PRECISION_MAX else pa.decimal64)(data_type.precision, data_type.scale)
+
+
+def as_wide_type(array: pa.Array) -> pa.Array:
+    """Convert an array back from its `narrow_type`."""
+    is_narrow = pa.types.is_decimal32(array.type) or pa.types.is_decimal64(array.type)
+    return array.cast(pa.decimal128(array.type.precision, array.type.scale)) if is_narrow else array
 
 
 def as_narrow_type(array: pa.Array) -> pa.Array:

@@ -164,7 +164,7 @@ class _Printer:
             sql, scaled = self._sql(planned.query, views), self._scaled(planned.query, leaves)
         leaf = builder.leaf_of(planned.rows.item)
         is_scan = leaf is not None and not leaves[leaf].filters and not self._request.calls.get(leaf)
-        # A scan has its decimals in 64 bits, so they are sent so.  Arrow cannot compare these, which an exchange for a sort does.
+        # A scan has its decimals in narrow types, so they are sent so.  Arrow cannot compare these, which an exchange for a sort does.
         types = [arrow_type(value.type) for value in planned.query.values]
         schema = pa.schema(zip(planned.query.columns, map(narrow_type, types) if is_scan and not is_sorted else types))
         return Stage(

@@ -24,7 +24,7 @@ from dsdb.storage.columnar.nearest.request import Metric, Nearest
 from dsdb.storage.columnar.scans.duckdb_scan import span_regions
 from dsdb.storage.columnar.scans.merge import Columns, Step, block_identity, decode_overlays, forms_of, whole_block_columns
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request
-from dsdb.storage.encoding.row_arrow import arrow_type, batch_of, field_name
+from dsdb.storage.encoding.row_arrow import as_wide_type, batch_of, field_name
 from dsdb.storage.versions import IntentsFoundError
 
 with deferrable_imports():
@@ -286,8 +286,7 @@ class _SpanSearch:
         if not pieces[0]:
             yield Step(None, end)
             return
-        arrays = [pa.concat_arrays(own) for own in pieces]
-        arrays = [array.cast(arrow_type(column)) if pa.types.is_decimal64(array.type) else array for array, column in zip(arrays, target)]
+        arrays = [as_wide_type(pa.concat_arrays(own)) for own in pieces]
         batch = batch_of(arrays, [field_name(column.column_id) for column in target], len(arrays[0]))
         yield Step(batch, end, batch.get_total_buffer_size())
 

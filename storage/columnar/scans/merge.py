@@ -69,7 +69,7 @@ class Columns(NamedTuple):
     dictionaries: bool = False
     """Return a text column as dictionary(int32, …) if it is a dictionary in all blocks that are read.  Plain text costs more."""
     as_narrow: bool = False
-    """Return decimals of up to 18 digits as 64-bit ones (`narrow_type`)."""
+    """Return decimals of up to 18 digits in 32 or 64 bits (`narrow_type`)."""
     unexpanded: frozenset[int] = frozenset()
     """Ids of the columns that have NULL in place of their large values (`expansion`)."""
 

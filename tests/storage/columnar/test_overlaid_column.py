@@ -18,6 +18,7 @@ MADE: dict[pa.DataType, Callable[[int], object]] = {
     pa.int16(): int,
     pa.int64(): int,
     pa.float64(): float,
+    pa.decimal32(7, 0): Decimal,
     pa.decimal64(10, 0): Decimal,
     pa.decimal128(38, 0): Decimal,
     pa.date32(): lambda number: date.fromordinal(1 + number),
