@@ -5,9 +5,11 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 
 import pyarrow as pa
+import trio
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.large_values import large_values_as_tables
@@ -20,6 +22,7 @@ from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.duckdb_plans.inner_keys import inner_key_edges
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
+from dsdb.sql.plan.runs.constrained_rows import constrained_rows, has_only_constraints
 from dsdb.sql.plan.runs.stages import scan_name, view_sql
 from dsdb.sql.plan.strategy import RunLocally
 from dsdb.sql.ports.stages import KeyEdge, TableScan
@@ -35,6 +38,8 @@ LARGE_ROWS_MIN = 500_000
 """DuckDB joins fewer rows in about the time that it takes to find the keys."""
 FEW_ROWS_MAX = 200
 """Testing this many rows one by one takes less time than a query in DuckDB."""
+CONSTRAINED_ROWS_MAX = 200_000
+"""DuckDB tests more rows faster than Arrow does, if they have texts."""
 _EDGES = "all edges"
 """A key of `SelectPlan.memos`."""
 
@@ -100,6 +105,10 @@ async def _keys(leaf: LeafPlan, rows: pa.Table, columns: Sequence[str], paramete
     """Return columns of the rows that pass a leaf's conditions; of all rows if these cannot be evaluated now."""
     if leaf.has_volatile_filter:
         return rows
+    if FEW_ROWS_MAX < rows.num_rows <= CONSTRAINED_ROWS_MAX and has_only_constraints(leaf):
+        with suppress(SqlError):
+            if (found := await trio.to_thread.run_sync(constrained_rows, leaf, rows, columns, parameters)) is not None:
+                return found
 
     def printed() -> tuple[str, dict[str, pa.Table]]:
         with large_values_as_tables() as large_values:

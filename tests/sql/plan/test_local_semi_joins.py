@@ -42,9 +42,10 @@ ROWS_LEFT = {
 }
 
 
-@pytest.mark.parametrize("few_rows_max", [0, local_scans.FEW_ROWS_MAX])
-def test_rows_without_a_partner_do_not_reach_duckdb(monkeypatch: pytest.MonkeyPatch, few_rows_max: int) -> None:
+@pytest.mark.parametrize(("few_rows_max", "constrained_rows_max"), [(0, 0), (0, 100), (100, 100)])
+def test_rows_without_a_partner_do_not_reach_duckdb(monkeypatch: pytest.MonkeyPatch, few_rows_max: int, constrained_rows_max: int) -> None:
     monkeypatch.setattr(local_scans, "FEW_ROWS_MAX", few_rows_max)
+    monkeypatch.setattr(local_scans, "CONSTRAINED_ROWS_MAX", constrained_rows_max)
     left: list[int] = []
 
     async def noting(*arguments: Any) -> Mapping[str, pa.Table]:
