@@ -212,13 +212,21 @@ class Describer:
 
     def _duckdb_query(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
         values, rest, given = self._facts.replanned.get(query, ops.Replanned(()))
+        known = {*self._columns, *query.columns} if values else set[str]()
         node = self._in_duckdb(query, parameters) if rest is None else self._with_values(query, rest, given)
         for number, value in enumerate(values):
+            self._forget_columns(known)
             node.children.insert(number, self.node(value, parameters))
+            self._forget_columns(known)
             node.children[number].heading = f"Early Value {number + 1}"
         if self._facts.counts is None and query.early_values is not None and (count := len(query.early_values.values)):
             node.details["Early Values"] = f"{count}; a run plans the query again with them"
         return node
+
+    def _forget_columns(self, kept: set[str]) -> None:
+        """Drop the texts of a late plan's columns.  Other plans of the statement add columns with the same names."""
+        for name in self._columns.keys() - kept:
+            del self._columns[name]
 
     def _with_values(self, query: ops.DuckdbQuery, rest: ops.Operator, values: Sequence[Datum]) -> Node:
         """Describe the plan that has the early values of a query as parameters.  Hide them if they may come from forbidden rows."""
