@@ -314,7 +314,7 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     duckdb_runs: int
     """How many first runs go to DuckDB at once, because the rows are expected to cost more than the budget."""
     may_end_early: bool = False
-    """Whether the rows get a short trial before these runs, because the costly part follows an input that may well be empty."""
+    """Whether the rows get a short trial before these runs, because they may well not reach their costly part."""
 
     @property
     def is_unlikely(self) -> bool:

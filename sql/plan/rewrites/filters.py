@@ -130,9 +130,11 @@ def _pinned_values(select: Select, context: Context, *, by_outer_rows: bool = Fa
     certain = [*conjuncts_of(select.where), *[each for join in joins for each in conjuncts_of(join.on)]]
     certain += [each for item in preserved_items(select) if isinstance(item, TableInput) for each in context.sources[item.name].filters]
     own, pairs = set(select.item_columns), [pair for each in certain for pair in _equated(each)]
-    outer = [(side, other) for side, other in pairs if by_outer_rows and isinstance(other, ColumnRef) and other.name not in own]
-    values = [(side, other) for side, other in pairs if isinstance(other, Constant | Parameter)]
-    return {side.name: other for side, other in (*outer, *values) if side.name in own}
+    values: dict[str, Scalar] = {side.name: other for side, other in pairs if side.name in own and isinstance(other, Constant | Parameter)}
+    for side, other in pairs if by_outer_rows else ():
+        if side.name in own and isinstance(other, ColumnRef) and other.name not in own:
+            values.setdefault(side.name, other)
+    return values
 
 
 def drop_pinned_keys(node: Relational, context: Context) -> Relational:

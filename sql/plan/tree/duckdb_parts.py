@@ -26,7 +26,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
-from dsdb.sql.ir.scalars import Call, ColumnRef, Comparator, Scalar, comparator_of, conjunction, conjuncts_of, constant, parameter
+from dsdb.sql.ir.scalars import Call, ColumnRef, Comparator, Or, Scalar, comparator_of, conjunction, conjuncts_of, constant, parameter
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
     Adaptive,
@@ -34,6 +34,7 @@ from dsdb.sql.plan.operators import (
     DuckdbQuery,
     DuckdbStep,
     Estimate,
+    Filter,
     HashJoin,
     KeySearch,
     NestedLoop,
@@ -47,6 +48,7 @@ from dsdb.sql.plan.operators import (
     Values,
     VirtualScan,
     Window,
+    subplans_in,
     walk_plan,
 )
 from dsdb.sql.plan.tree.scalars import is_correlated, is_immediate, projected
@@ -59,6 +61,7 @@ from dsdb.sql.types.sql_type import BOOL
 with deferrable_imports():
     from dsdb.sql.catalog.virtual.indexes import layout_of
     from dsdb.sql.duckdb.evaluation_order import has_guarded_query
+    from dsdb.sql.plan.tree.late_outputs import with_late_outputs
 
 DUCKDB_COST = 1_000
 """The least cost of a query in DuckDB, and that of each table in it.  A row in the row executor takes about 3 µs;
@@ -172,6 +175,7 @@ def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index
         return parameter(scope.outer[node.name], node.type) if isinstance(node, ColumnRef) and node.name in scope.outer else None
 
     tree = with_scalars_rewritten(query, passed) if scope.outer else query
+    tree = with_late_outputs(tree, scope) if tree.sub_queries else tree
     named = {table.name for table in find_relations(tree, TableInput)}
     sources = [source.copy() for name, source in scope.planning.sources.items() if name in named]
     for source in sources:
@@ -214,7 +218,19 @@ def adaptive(by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Sco
 
 
 def _may_end_early(plan: Operator) -> bool:
-    """Tell whether a plan begins with a cheap part that gives so few rows that there may be none.  DuckDB would compute the rest anyway."""
+    """Tell whether a run may well not reach the costly part of a plan, which DuckDB would compute anyway."""
+    return plan.estimate.cost - _cost_of_optional_queries(plan) <= DUCKDB_COST or _may_begin_empty(plan)
+
+
+def _cost_of_optional_queries(plan: Operator) -> float:
+    """Return the cost of the uncorrelated sub-queries that run only if a row fails the first branch of an OR."""
+    conditions = [condition for each in walk_plan(plan) if isinstance(each, Filter) for condition in each.conditions]
+    branches = [branch for each in conditions if isinstance(each, Or) for branch in each.operands[1:]]
+    return sum([each.plan.estimate.cost for branch in branches for each in subplans_in(branch) if each.is_constant])
+
+
+def _may_begin_empty(plan: Operator) -> bool:
+    """Tell whether a plan begins with a cheap part that gives so few rows that there may be none."""
     while plan.estimate.cost > DUCKDB_COST or plan.estimate.rows > PERHAPS_NO_ROWS:
         if not isinstance(plan, Unary):
             return False

@@ -62,6 +62,8 @@ ITEMS_PLANNED_MAX = 400
 """Plans for items that the planner makes for a statement, before it leaves the query to DuckDB."""
 LATE_BUILD_COST_MIN = 100.0
 """A hash join runs a cheaper inner plan before its source, so that one message can bring the rows of both."""
+LATE_VALUE_SHARE = 0.9
+"""A costly plan of one row runs in this share of the cases if it waits for a row of the source.  So it comes first only for a gain."""
 UNMATCHED_SHARE_MIN = 0.1
 """An anti-join is expected to keep at least this share of its rows, because matches are seldom spread evenly."""
 _ONE_ROW = Values(columns=(), estimate=Estimate(1.0, 0.0, is_single=True), rows=((),))
@@ -269,7 +271,7 @@ class _JoinSearch:
         while level[0].items:
             best: dict[tuple[int, ...], _Joined] = {}
             for new in [self._added(joined, at) for joined in level for at in self._next(joined)]:
-                best[new.items] = min(best.get(new.items, new), new, key=self._rank)
+                best[new.items] = min(best[new.items], new, key=self._rank) if new.items in best else new
             level = sorted(best.values(), key=self._rank)[:SETS_MAX]
         assert level[0].plan is not None, "there are items"
         return level[0].plan
@@ -315,12 +317,13 @@ class _JoinSearch:
             plans: list[Operator] = []
             if item.needs or item.may_repeat:
                 with suppress(NoOrderError):
-                    plans.append(self._with_late_queries(self._nested_loop(outer, at, on, ordered), at, on, ordered))
+                    loop = self._nested_loop(outer, at, on, ordered)
+                    plans.append(self._with_late_queries(loop, at, on, ordered) if type(loop.inner) is Filter else loop)
             if not item.needs and not ordered.order and not (plans and _is_lookup(outer, plans[0])):
                 plans += self._hash_and_merge_joins(outer, at, on, plans[0].estimate.rows if plans else None)
             if not plans:
                 raise NoOrderError
-            plan = min(plans, key=self._cost)
+            plan = plans[0] if len(plans) == 1 else min(plans, key=self._cost)
         left = tuple([condition for condition in joined.conditions if not condition.names <= names])
         return _Joined(filtered(plan, _nodes(after), self._scope), names, tuple([each for each in joined.items if each != at]), left)
 
@@ -340,7 +343,7 @@ class _JoinSearch:
 
     def _with_late_queries(self, loop: NestedLoop, at: int, on: Sequence[_Condition], ordered: Request) -> Operator:
         """Test sub-queries after a nested loop if they only filter its inner rows.  The loop can then read for many rows at once."""
-        if not isinstance(loop.inner, Filter) or loop.kind is not JoinKind.INNER or loop.has_effects or loop.source.estimate.is_single:
+        if loop.kind is not JoinKind.INNER or loop.has_effects or loop.source.estimate.is_single:
             return loop
         if not (late := [each.node for each in on if has_query(each.node)]):
             return loop
@@ -372,7 +375,8 @@ class _JoinSearch:
             conditions = tuple([plan_scalar(each, columns, scope) for each in rest])
             count = (max(ours.rows, theirs.rows) if rows is None else rows) if pairs else ours.rows * theirs.rows
             is_single = ours.is_single and (item.kind.only_filters or (theirs.is_single and item.kind is not JoinKind.FULL))
-            build = theirs.cost + theirs.rows
+            builds_late = item.may_repeat and theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN)
+            build = (theirs.cost + theirs.rows) * (LATE_VALUE_SHARE if builds_late and theirs.rows <= 1 else 1.0)
             estimate = with_scalars(Estimate(count, ours.cost + build + max(count, ours.rows), ours.startup + build, is_single), conditions)
             return HashJoin(
                 columns=outer.columns if item.kind.only_filters else columns,
@@ -382,7 +386,7 @@ class _JoinSearch:
                 keys=tuple([(self._key(ours, outer), self._key(theirs, inner)) for ours, theirs in pairs]),
                 conditions=conditions,
                 kind=item.kind,
-                builds_late=item.may_repeat and theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN),
+                builds_late=builds_late,
             )
 
         plans: list[Operator] = [joined(self._plan(at, own, WHOLE, scope), pairs)]

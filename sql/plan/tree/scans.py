@@ -292,7 +292,8 @@ class _TableReads:
         for name in positions.keys() & tested:
             type_ = self._source.table.columns[positions[name]].type
             cells += TESTED_UUID_CELLS if type_ == UUID else TESTED_JSON_CELLS if type_.is_json else 0
-        return DuckdbWork(read * cells, pairs, None if index is None else index.index.index_id)
+        of_spans = (best.spans - FEW_SPANS) * DUCKDB_SPAN_ROWS if best and best.spans > FEW_SPANS else 0.0
+        return DuckdbWork(read * cells + of_spans, pairs, None if index is None else index.index.index_id)
 
     def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: DuckdbWork) -> Scan:
         source, access, index, is_covering = self._source, path.access, path.index, self._is_covering(path)

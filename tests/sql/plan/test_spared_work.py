@@ -169,3 +169,42 @@ def test_a_trial_counts_the_spans_that_it_begins(database):
     query = "SELECT id, (SELECT id FROM visits WHERE site = s.id ORDER BY id LIMIT 1) FROM sites s"
     assert budget(database, query) > 300 * 5, "the rows and runs alone fit"
     assert "after the rows were given up" in plan(database, query)
+
+
+def test_a_sub_query_behind_an_or_that_holds_is_not_run(database):
+    query = "SELECT id FROM sites WHERE id < 9 OR id IN (SELECT seconds FROM visits WHERE size < 6) ORDER BY id LIMIT 5"
+    assert visits_read(database, query) == 0
+
+
+def test_a_costly_value_waits_for_a_row_to_compare_it_with(database):
+    first = "SELECT * FROM sites WHERE id < 20 AND owner = 7 ORDER BY name LIMIT 5"
+    assert visits_read(database, f"SELECT name FROM ({first}) s WHERE id = (SELECT sum(seconds % 2) FROM visits)", "rows") == 0
+
+
+def test_the_row_executor_keeps_a_list_of_many_spans(database):
+    database.execute("CREATE TABLE lines (visit int, line int, PRIMARY KEY (visit, line))")
+    database.execute("INSERT INTO lines SELECT id, 1 FROM visits; ANALYZE lines")
+    query = f"SELECT count(*) FROM lines WHERE visit IN ({', '.join(map(str, range(1, ROWS, 120)))})"
+    assert "Executor: rows" in plan(database, query)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id, (SELECT max(id) FROM visits WHERE site = s.id) FROM sites s ORDER BY name DESC LIMIT 5 OFFSET 2",
+        "SELECT owner + 1 AS n, EXISTS (SELECT FROM visits WHERE id = s.id * 200) FROM sites s ORDER BY n, -id LIMIT 4",
+        "WITH w AS MATERIALIZED (SELECT * FROM sites) SELECT t.name, (SELECT count(*) FROM w WHERE w.owner = t.id) "
+        "FROM w s LEFT JOIN sites t ON t.id = s.id * 150 ORDER BY s.id LIMIT 4",
+    ],
+)
+def test_duckdb_runs_the_sub_queries_of_outputs_after_the_limit(database, query):
+    assert answer(database, query, "engine") == answer(database, query, "rows")
+    assert re.search(r"LIMIT \d+( OFFSET 2)?\) AS first_", plan(database, query, "engine"))
+
+
+def test_explain_does_not_confuse_the_added_columns_of_two_plans(database):
+    database.execute("CREATE TABLE skewed (id int PRIMARY KEY, a int, b int, c int); CREATE INDEX ON skewed (a, b)")
+    database.execute("INSERT INTO skewed SELECT id, id % 2 * id, id % 2 * id, size FROM visits; ANALYZE skewed")
+    inner = "SELECT count(*) FROM skewed v WHERE (v.a, v.b) IN (SELECT w.a, w.b FROM skewed w WHERE w.id IN (2, 3)) AND v.c = s.owner"
+    shown = plan(database, f"SELECT ({inner}) FROM sites s WHERE EXISTS (SELECT FROM sites t WHERE t.id >= s.id) ORDER BY id LIMIT 1")
+    assert shown.count("Given Up") == shown.count("(a = w.a) AND (b = w.b)") == 2, shown
