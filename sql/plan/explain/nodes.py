@@ -225,7 +225,7 @@ class Describer:
 
     def _forget_columns(self, kept: set[str]) -> None:
         """Drop the texts of a late plan's columns.  Other plans of the statement add columns with the same names."""
-        for name in self._columns.keys() - kept:
+        for name in sorted(self._columns.keys() - kept):
             del self._columns[name]
 
     def _with_values(self, query: ops.DuckdbQuery, rest: ops.Operator, values: Sequence[Datum]) -> Node:
