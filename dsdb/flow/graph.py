@@ -48,8 +48,8 @@ with deferrable_imports():
 
     from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans
 
-SCANNED_ROWS_MIN = 100_000
-"""Rows of a scan that are worth another node."""
+SCANNED_ROWS_MIN = 200_000
+"""Rows of a scan that are worth another node.  Beginning a task takes about as long as scanning them."""
 RECEIVED_ROWS_MIN = 25_000
 """The same for repartitioned rows, which take longer each."""
 GATEWAY_ROWS, GATEWAY_SHARE_MIN = 300_000, 0.7
