@@ -165,7 +165,9 @@ class _Offers:
 
         changed = with_join_comparisons(select, with_own_scalars(select, taken) if formulas else select, self._single)
         if self._render is None:
-            return changed
+            # Each stage will compute the digits only for the rows that pass its copy of the LIMIT.
+            is_cut = select.limit is not None and bool(select.order) and not (above or select.is_distinct or select.is_star)
+            return changed.with_results(lambda value: _written(value, formulas)) if is_cut else changed
         changed = with_candidate_extremes(changed, self._names, self._render)
         return with_late_outputs(changed, lambda value: value if above else _written(value, formulas), self._names, self._render)
 

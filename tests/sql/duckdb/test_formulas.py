@@ -96,6 +96,12 @@ def test_an_exchange_passes_the_leaves_of_an_average(python_rows: Counter[Python
     assert not python_rows.total()
 
 
+def test_a_stage_computes_digits_only_for_the_rows_within_its_limit(python_rows: Counter[PythonUdf]) -> None:
+    query = f"WITH m AS ({MEANS}) SELECT m.g, m.q FROM m JOIN m n ON n.g = m.g + 1 ORDER BY m.q - n.a, 1 LIMIT 3"
+    assert run(query, is_local=False, distribute=Distribute.ALWAYS)[0] == run(query)[0]
+    assert python_rows.total() < GROUPS / 2
+
+
 @pytest.mark.parametrize("order", ["g DESC", "g DESC, 2"])
 def test_a_row_beyond_the_limit_still_raises_its_error(order: str) -> None:
     with pytest.raises(DivisionByZeroError):
