@@ -70,6 +70,7 @@ _JOINED_KEYS = ("b.x", "b.k", "lower(b.x)", "b.id % 3", "a.j", "a.k", "a.x", "a.
 _JOINED_AGGREGATES = (
     *("count(*)", "count(a.k)", "count(DISTINCT a.j)", "sum(a.j)", "sum(a.k)", "sum(DISTINCT a.j)", "min(a.x)", "max(a.k)", "max(b.j)"),
     *("avg(a.j)", "avg(a.id) FILTER (WHERE a.j > 2)", "sum(a.j * 1.5 - a.id)", "avg(a.j * 0.25)", "sum(a.j / 3.0)", "sum(a.j::float8)"),
+    *("sum((a.j - a.id) / 4.0)", "avg(a.j / 2.0)", "min(abs(a.j - 2.5))"),
     *("sum(CASE WHEN a.j > 2 THEN a.id END)", "sum(a.j) + count(*) FILTER (WHERE a.k = 1)", "array_agg(a.id ORDER BY a.id)"),
 )
 _OVER_GROUPS = (

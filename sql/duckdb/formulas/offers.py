@@ -65,7 +65,7 @@ def with_late_quotients(query: Query, render: Render) -> Query:
     """Rewrite a query that is about to be printed.  It has no parameters, and its LIMIT and OFFSET are SQL already."""
     if NUMERIC not in {node.type for node in nodes_in(query)}:
         return query
-    query = transformed(query, lambda node: with_own_scalars(node, lambda value: rewritten(value, _with_fixed_summands)))
+    query = transformed(query, lambda node: with_own_scalars(node, with_fixed_sums))
     offers = _Offers(query, render)
     query, names = offers.without_unused(transformed(query, offers.visit)), (f"split_{number}" for number in itertools.count(1))
     return transformed(query, lambda node: with_split_quotients(node, names))
@@ -83,8 +83,9 @@ def with_passed_leaves(query: Query, parameters: Sequence[Datum]) -> Query:
     return with_scalars_rewritten(offers.without_unused(changed), without_mark) if offers.has_offers else query
 
 
-def _with_fixed_summands(node: Scalar) -> Scalar | None:
-    return node if isinstance(node, SubQuery) else with_fixed_summands(node) or with_divided_sum(node)
+def with_fixed_sums(value: Scalar) -> Scalar:
+    """Replace sums of plain DECIMALs by sums of numbers with a fixed scale, where these give the same digits."""
+    return rewritten(value, lambda node: node if isinstance(node, SubQuery) else with_fixed_summands(node) or with_divided_sum(node))
 
 
 class _Offers:

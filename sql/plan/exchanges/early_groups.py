@@ -17,6 +17,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.duckdb.formulas.offers import with_fixed_sums
 from dsdb.sql.duckdb.formulas.parts import average_of
 from dsdb.sql.ir.properties import group_aggregates, has_volatile, is_group_aggregate, is_harmless, needs_guard, window_calls
 from dsdb.sql.ir.relational import Derived, Item, Join, JoinSide, Select, SubQuery, outputs_of
@@ -27,6 +28,7 @@ from dsdb.sql.ir.scalars import (
     Case,
     Cast,
     ColumnRef,
+    Comparison,
     Scalar,
     cast_of,
     column,
@@ -44,7 +46,7 @@ FINER_TIMES_MAX = 2
 WIDE_KEYS_BYTES = 24
 """Grouping twice pays only if the table's columns are so wide."""
 _AGGREGATES = ("count", "sum", "avg", "min", "max")
-_ARITHMETIC = ("+", "-", "*", "/")
+_ARITHMETIC = ("+", "-", "*", "/", "abs")
 
 
 class _Grouping(NamedTuple):
@@ -67,21 +69,23 @@ class _Division(NamedTuple):
 
 def with_early_groups(select: Select, builder: StageBuilder) -> Select:
     """Return a SELECT with the same rows that groups before one of its joins, or the SELECT itself if that does not pay."""
-    if builder.sizes.nodes == 1 or (grouping := _grouping_of(select, builder)) is None:
+    if builder.sizes.nodes == 1 or not select.group:
+        return select
+    if (grouping := _grouping_of(fixed := select.with_results(with_fixed_sums), builder)) is None:
         return select
     found = [each for table in grouping.tables if (each := _division(grouping, table)) and _pays(grouping, each, builder)]
     for division in sorted(found, key=lambda each: -builder.sizes.width_bytes(each.table.columns)):
         if _are_final(grouping, division, builder):
-            return _rewritten(select, grouping, division, builder, is_final=True)
+            return _rewritten(fixed, grouping, division, builder, is_final=True)
         is_wide = builder.sizes.width_bytes(division.table.columns) >= WIDE_KEYS_BYTES
         if is_wide and builder.sizes.known[builder.leaf_of(division.table) or ""].is_known and all(map(_can_combine, grouping.aggregates)):
-            return _rewritten(select, grouping, division, builder, is_final=False)
+            return _rewritten(fixed, grouping, division, builder, is_final=False)
     return select
 
 
 def _grouping_of(select: Select, builder: StageBuilder) -> _Grouping | None:
-    columns = [key for key in select.group or () if isinstance(key, ColumnRef)]
-    if not select.group or select.is_star or len(columns) < len(select.group):
+    columns = [key for key in select.group if isinstance(key, ColumnRef)]
+    if select.is_star or len(columns) < len(select.group):
         return None
     rows, values = select, dict[str, Scalar]()
     # The binder computes keys that are expressions in a query of their own.
@@ -110,7 +114,8 @@ def _can_come_early(node: Scalar) -> bool:
         return node.name in _AGGREGATES and not node.order and all(map(_can_come_early, node.operands))
     is_widening = isinstance(node, Cast) and (node.type == NUMERIC or not node.is_explicit) and _is_exact(node.operands[0])
     is_arithmetic = isinstance(node, Call) and node.name in _ARITHMETIC and _is_exact(node) and not needs_guard(node)
-    if isinstance(node, Case) or ((is_widening or is_arithmetic) and not node.type.is_integer):
+    is_choice = isinstance(node, Case) or (isinstance(node, Comparison) and all(map(_is_exact, node.operands)))
+    if is_choice or ((is_widening or is_arithmetic) and not node.type.is_integer):
         return all(map(_can_come_early, node.operands))
     return is_harmless(node)
 
