@@ -140,7 +140,7 @@ class SampledRows:
         try:
             columns = [valid_datums(self._columns[self._positions[name]].type, self.column(name).take(places)) for name in names]
             test = compile_scalar(condition, {name: at for at, name in enumerate(names)})
-            passed = sum(test(row, self._parameters) is True for row in zip(*columns))
+            passed = sum(test(row, self._parameters) is True for row in (zip(*columns) if columns else [()] * rows))
         except (SqlError, ValueRangeError, KeyError) as error:
             raise UnclearError(str(error)) from error
         return max(passed, 0.5) / rows

@@ -204,7 +204,12 @@ def remove_unused_joins(node: Relational, context: Context) -> Relational:
 
 
 def _matches_once(join: Join, context: Context) -> bool:
-    if join.on is None or has_volatile(join.on) or has_volatile(join.item):
+    if (join.on is not None and has_volatile(join.on)) or has_volatile(join.item):
+        return False
+    query = join.item.query if isinstance(join.item, Derived) else None
+    if isinstance(query, Select) and isinstance(query.limit, Constant) and query.limit.value == 1 and not context.must_run_once(query):
+        return True
+    if join.on is None:
         return False
     own, filters = set(join.item.columns), context.sources[join.item.name].filters if isinstance(join.item, TableInput) else []
     pinned = set()

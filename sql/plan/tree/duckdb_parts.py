@@ -269,7 +269,9 @@ def as_in_duckdb(plan: Operator, node: Query | Item, query: Query, scope: Scope)
 
 def _duckdb_cost(plan: Operator, scope: Scope) -> float:
     """Return what DuckDB would cost in place of a plan."""
-    cells, cost = dict[str, float](), DUCKDB_COST + _pairs(plan, 1.0, scope) / DUCKDB_PAIRS
+    # A cheap plan uses up its budget only if it meets common values, and these multiply DuckDB's pairs too.
+    pairs = _pairs(plan, 1.0, scope) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST else 1)
+    cells, cost = dict[str, float](), DUCKDB_COST + pairs / DUCKDB_PAIRS
     for each in walk_plan(plan):
         cost += each.own_cost if isinstance(each, DuckdbQuery) else DUCKDB_COST if isinstance(each, DuckdbStep) else 0.0
         if isinstance(each, PartitionScan):

@@ -284,6 +284,9 @@ TRAPS = [
     "WHERE p.author = u.tenant ORDER BY p.author, p.id LIMIT 2) s",
     "SELECT * FROM (SELECT id, stars FROM posts ORDER BY stars DESC, id LIMIT 30) p WHERE id > 9 ORDER BY stars DESC, id LIMIT 4",
     "SELECT * FROM (SELECT id, stars FROM posts ORDER BY stars DESC, id LIMIT 30) p ORDER BY stars, id LIMIT 4",
+    "SELECT p.id FROM posts p LEFT JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 2) u ON true",
+    "SELECT p.id FROM posts p JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 1) u ON true",
+    "SELECT p.id FROM posts p LEFT JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 1) u ON true WHERE u.id IS NULL",
     # NULLs that a partial index lacks.
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",
@@ -331,6 +334,7 @@ def test_a_rule_changes_the_plan(name, executor, query, part, monkeypatch):
     ("name", "query"),
     [
         ("remove_unused_joins", "SELECT stars FROM signed"),
+        ("remove_unused_joins", "SELECT stars FROM posts p LEFT JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 1) u ON true"),
         ("remove_empty_joins", "SELECT name FROM users JOIN (SELECT * FROM totals WHERE author = 1) t ON n = id WHERE author = 2"),
         ("remove_empty_joins", "SELECT id FROM posts UNION ALL SELECT id FROM users WHERE id < 1 AND id > 1"),
     ],

@@ -208,3 +208,15 @@ def test_explain_does_not_confuse_the_added_columns_of_two_plans(database):
     inner = "SELECT count(*) FROM skewed v WHERE (v.a, v.b) IN (SELECT w.a, w.b FROM skewed w WHERE w.id IN (2, 3)) AND v.c = s.owner"
     shown = plan(database, f"SELECT ({inner}) FROM sites s WHERE EXISTS (SELECT FROM sites t WHERE t.id >= s.id) ORDER BY id LIMIT 1")
     assert shown.count("Given Up") == shown.count("(a = w.a) AND (b = w.b)") == 2, shown
+
+
+def test_a_sub_query_that_is_always_true_keeps_the_estimate(database):
+    query = "SELECT id FROM visits v WHERE id < 9000"
+    assert estimate(database, f"{query} AND EXISTS (SELECT count(*) FROM sites WHERE id = v.site)") == estimate(database, query)
+
+
+def test_the_first_rows_of_a_join_of_common_values_come_from_the_row_executor(database):
+    database.execute("CREATE TABLE members (id int PRIMARY KEY, team int); CREATE INDEX ON members (team)")
+    database.execute("INSERT INTO members SELECT id, CASE WHEN id % 4 = 1 THEN 0 ELSE id % 4000 END FROM visits; ANALYZE members")
+    query = "SELECT a.id, b.id FROM members a JOIN members b ON b.team = a.team ORDER BY a.id, b.id DESC LIMIT 50"
+    assert "Executor: rows" in plan(database, query)
