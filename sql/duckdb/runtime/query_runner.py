@@ -65,8 +65,8 @@ TRIES = 3
 """Attempts at a query that fails because another one broke the database."""
 _INVALIDATED = "database has been invalidated"
 """Part of DuckDB's message for a database that had an internal error."""
-_CLOSED = "already closed"
-"""Part of DuckDB's message for a connection whose database was closed."""
+_CLOSED = ("already closed", "already been closed")
+"""Parts of DuckDB's messages for a connection whose database was closed."""
 
 THREAD_BYTES = 128 << 20
 """Memory that DuckDB needs for each thread or query.  With less, joins and sorts may fail although they can use files."""
@@ -231,7 +231,7 @@ class DuckdbRunner:
                         raise DuckdbFaultError(f"{error}; in: {sql}") from error
                 except duckdb.Error as error:
                     # Another query may have found the database broken, and closed it under this one.
-                    if not left or self._database is database or _CLOSED not in str(error):
+                    if not left or self._database is database or not any(part in str(error) for part in _CLOSED):
                         raise sql_error(error, sql) from error
         raise AssertionError("the last try returns or raises")
 

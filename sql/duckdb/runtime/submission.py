@@ -14,6 +14,7 @@ Not here: prepared statements.  DuckDB plans one over Arrow tables again for eac
 """
 
 import contextlib
+import hashlib
 import logging
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -26,6 +27,9 @@ from dsdb.sql.duckdb.runtime.duckdb_errors import DuckdbFaultError
 
 log = logging.getLogger("dsdb.flow")
 
+SELECTS_MAX = 4_096
+_selects: set[bytes] = set()
+"""The digests of at most SELECTS_MAX texts that are known to be one SELECT."""
 _TOKENS = re.compile(r"""('[^']*'|"[^"]*"|\w+)""")
 """Literals, quoted names and words.  A doubled quote ends one token and begins the next, which is of the same kind."""
 
@@ -61,7 +65,7 @@ def choose_submit(connection: duckdb.DuckDBPyConnection) -> Submit:
 
 @contextlib.contextmanager
 def _submit_privately(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table]) -> Iterator[Submission]:
-    _only_select(connection, sql)
+    _check_once(connection, sql)
     handles = {name: connection._register_source(table) for name, table in inputs.items()}
     try:
         text = _renamed(sql, {name: handle.name for name, handle in handles.items()})
@@ -80,6 +84,17 @@ def _submit_publicly(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Ma
             views.callback(_unregister, connection, name)
         relation = connection.sql(statement)
         yield Submission(sql, lambda: relation.types, relation.to_arrow_reader)
+
+
+def _check_once(connection: duckdb.DuckDBPyConnection, sql: str) -> None:
+    """Do what `_only_select` does, but parse a text only if that is needed.  Parsing takes a quarter of the time of planning."""
+    if sql.startswith("SELECT ") and ";" not in sql:
+        return
+    if (digest := hashlib.sha256(sql.encode(errors="surrogatepass")).digest()) not in _selects:
+        _only_select(connection, sql)
+        if len(_selects) >= SELECTS_MAX:
+            _selects.clear()
+        _selects.add(digest)
 
 
 def _only_select(connection: duckdb.DuckDBPyConnection, sql: str) -> duckdb.Statement:

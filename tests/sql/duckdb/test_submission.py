@@ -76,3 +76,22 @@ def test_both_ways_give_rows_and_errors_and_keep_no_input(runner: DuckdbRunner) 
     for sql in ("SELECT x FROM t", "SELECT 1; SELECT 2", "CREATE TABLE t (x INT)"):
         with pytest.raises(DuckdbFaultError):
             trio.run(runner.run, sql, {})
+
+
+def test_a_text_is_parsed_for_its_check_at_most_once() -> None:
+    with duckdb.connect(config={"threads": 1}) as connection:
+        parsed = list[str]()
+
+        def noting(sql: str) -> list[duckdb.Statement]:
+            parsed.append(sql)
+            return connection.extract_statements(sql)
+
+        other: Any = OtherRelease(connection, {"extract_statements": noting})
+        shared, written = "WITH parsed_once AS (SELECT 2) FROM parsed_once", "WITH w AS (SELECT 1) INSERT INTO t FROM w"
+        for sql in ("SELECT 2", shared, shared):
+            with submission._submit_privately(other, sql, {}) as query:
+                assert query.reader(10).read_all().column(0).to_pylist() == [2]
+        for _ in range(2):
+            with pytest.raises(DuckdbFaultError), submission._submit_privately(other, written, {}):
+                pass
+        assert parsed == [shared, written, written]
