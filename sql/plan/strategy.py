@@ -39,6 +39,7 @@ from dsdb.storage.datum import Datum
 
 with deferrable_imports():
     from dsdb.sql.plan.exchanges.builder import Thresholds
+    from dsdb.sql.plan.exchanges.one_node import groups_joins_by_texts, with_local_early_groups
     from dsdb.sql.plan.exchanges.printing import GraphRequest, PlannedGraph, plan_graph
 
 LOCAL_SPANS_MAX = 16
@@ -49,7 +50,9 @@ GATHERED_ROWS_MAX = 50_000
 """Gathering the tables of a query costs less than a graph, if none of them has more rows."""
 GATHERED_SHARE_MAX = 0.5
 """A graph gains nothing over local replicas if one node gets more than this share of the rows in the end."""
-_USES_TIMES, _GRAPH = "uses statement values", "graph"
+EARLY_GROUPS_ROWS_MIN = 500_000
+"""One node groups fewer rows in about the time that it takes to estimate and plan early groups."""
+_USES_TIMES, _GRAPH, _GROUPS_BY_TEXTS = "uses statement values", "graph", "groups by texts"
 """Keys of `SelectPlan.memos`."""
 
 
@@ -117,6 +120,8 @@ class _GraphMemo(msgspec.Struct):
     known: dict[str, LeafEstimate] = {}
     planned_for: object = None
     planned: "PlannedGraph | None" = None
+    local: SelectPlan | None = None
+    """The plan that runs in its place on one node."""
 
 
 class Strategist(msgspec.Struct, frozen=True):
@@ -144,8 +149,21 @@ class Strategist(msgspec.Struct, frozen=True):
         if not is_local:
             return await self.gather(query)
         printed, calls = await run_in_thread_if_heavy(hoist_in_query, plan, self.parameters, self.statistics_of)
+        if printed is plan and len(scans) > 1 and max(table_rows.values()) >= EARLY_GROUPS_ROWS_MIN:
+            printed = await self._with_early_groups(plan, scans)
         shares = await run_in_thread_if_heavy(self._passing_shares, plan, table_rows) if plan.edges else {}
         return RunLocally(plan=plan, scans=scans, printed=printed, calls=calls, table_rows=table_rows, passing_shares=shares)
+
+    async def _with_early_groups(self, plan: SelectPlan, scans: Sequence[TableScan]) -> SelectPlan:
+        if _GROUPS_BY_TEXTS not in plan.memos:
+            plan.memos[_GROUPS_BY_TEXTS] = await run_in_thread_if_heavy(groups_joins_by_texts, plan)
+        if not plan.memos[_GROUPS_BY_TEXTS]:
+            return plan
+        memo = self._memo(plan, scans)
+        if memo.local is None:
+            memo.known = memo.known or await run_in_thread_if_heavy(self._estimates, plan, scans)
+            memo.local = await run_in_thread(with_local_early_groups, plan, self.parameters, memo.known, self.memory_bytes)
+        return memo.local
 
     async def graph(self, query: SelectPlan, *, is_local: bool = False, is_narrow: bool = True) -> RunGraph | None:
         """Plan a graph of stages; None if it is not worth it, or cannot run.  is_local: the query could run locally instead."""

@@ -30,7 +30,7 @@ from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans, scaled_sc
 from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
-from dsdb.sql.plan.exchanges import printing, sizes
+from dsdb.sql.plan.exchanges import builder, early_groups, one_node, printing, sizes
 from dsdb.sql.plan.runs import late_materialisation, semi_joins, stages, text_codes
 from dsdb.sql.plan.tree import scans as planned_scans
 from dsdb.sql.ports.stages import TableScan
@@ -138,6 +138,11 @@ def small_sizes(seed: int = 1) -> Iterator[None]:
             (local_scans, "LARGE_ROWS_MIN", 1),
             (key_transfer, "PASSING_SHARE_MAX", 1),
             (stages, "GAPS_ROWS_MIN", 4),
+            (strategy, "EARLY_GROUPS_ROWS_MIN", 4),
+            (one_node, "TEXT_KEYS_MIN", 0),
+            (one_node, "LEAST", builder.Thresholds(0, 0)),
+            (early_groups, "LONE_KEYS_BYTES", 0),
+            (early_groups, "LONE_ROWS_PER_KEY", 0),
             (text_codes, "CODED_ROWS_MIN", 1),
             (scaled_scans, "SCALED_ROWS_MIN", 1),
             (strategy.Strategist, "choose", _distribute_sometimes),

@@ -169,6 +169,10 @@ class _Offers:
             # Each stage will compute the digits only for the rows that pass its copy of the LIMIT.
             is_cut = select.limit is not None and bool(select.order) and not (above or select.is_distinct or select.is_star)
             return changed.with_results(lambda value: _written(value, formulas)) if is_cut else changed
+        if formulas and not above and not select.joins and select.where is not None:
+            # Only the rows that pass need digits, and DuckDB moves no condition below a call of Python.
+            outputs = {name: _written(value, formulas) if isinstance(value, ColumnRef) else value for name, value in changed.outputs}
+            changed = replace(changed, outputs=outputs_of(outputs))
         changed = with_candidate_extremes(changed, self._names, self._render)
         return with_late_outputs(changed, lambda value: value if above else _written(value, formulas), self._names, self._render)
 

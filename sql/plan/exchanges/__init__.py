@@ -7,6 +7,7 @@ distribution.py   where rows are, and which keys a hash can bring together; star
 queries.py        walks a query: WITH, set operations and sub-queries
 joins.py          FROM and WHERE: which operand stays in place, and which are broadcast or repartitioned
 early_groups.py   groups rows before the join with a table that describes the groups
+one_node.py       does the same in a query that runs locally
 clauses.py        groups, windows, DISTINCT, ORDER BY and LIMIT
 builder.py        makes exchanges, and cuts stages at them
 sizes.py          expected rows, groups and very common keys, and what moving rows costs

@@ -5,8 +5,8 @@
     SELECT c.name, c.city, sum(total) FROM (SELECT customer, sum(price) AS total FROM sales GROUP BY customer) s
         JOIN customers c ON c.id = s.customer GROUP BY c.name, c.city
 
-The exchange for the groups then moves a short key, and each group is joined once.  If the query also groups by the table's primary key,
-the early groups are the final ones, and the second GROUP BY is left out.
+The hash table and the exchange for the groups then have a short key, and each group is joined once.  If the query also groups by the
+table's primary key, the early groups are the final ones, and the second GROUP BY is left out.
 
 Invariants:
 - The early groups include rows without a partner.  So only aggregates that cannot fail for some rows are computed early.
@@ -45,6 +45,8 @@ FINER_TIMES_MAX = 2
 """The join keys may have so many times more values than the table's columns in GROUP BY."""
 WIDE_KEYS_BYTES = 24
 """Grouping twice pays only if the table's columns are so wide."""
+LONE_KEYS_BYTES, LONE_ROWS_PER_KEY = 40, 4
+"""One node saves no exchange, but only the hashes of the table's keys.  So these must be as wide, and be repeated as often."""
 _AGGREGATES = ("count", "sum", "avg", "min", "max")
 _ARITHMETIC = ("+", "-", "*", "/", "abs")
 
@@ -69,7 +71,7 @@ class _Division(NamedTuple):
 
 def with_early_groups(select: Select, builder: StageBuilder) -> Select:
     """Return a SELECT with the same rows that groups before one of its joins, or the SELECT itself if that does not pay."""
-    if builder.sizes.nodes == 1 or not select.group:
+    if not select.group:
         return select
     if (grouping := _grouping_of(fixed := select.with_results(with_fixed_sums), builder)) is None:
         return select
@@ -156,11 +158,15 @@ def _are_joined(tables: Sequence[Item], conditions: Sequence[Scalar]) -> bool:
 
 
 def _pays(grouping: _Grouping, division: _Division, builder: StageBuilder) -> bool:
-    """Tell whether the groups need an exchange anyway, the table is the smaller side, and its join keys make hardly more groups."""
+    """Tell whether the groups are many, the table is the smaller side, and its join keys make hardly more groups."""
     sizes, leaf = builder.sizes, builder.leaf_of(division.table) or ""
     rows = max(sizes.leaf_rows[builder.leaf_of(each) or ""] for each in grouping.tables if each is not division.table)
     own_keys = [key for key in columns_in(grouping.keys.values()).values() if key.name in division.table.columns]
     joined = min(sizes.groups([other for other, _ in division.pairs], rows), sizes.known[leaf].rows_read)
+    if sizes.nodes == 1:
+        is_wide = sizes.width_bytes([key.name for key in own_keys]) >= LONE_KEYS_BYTES
+        if not is_wide or rows < joined * LONE_ROWS_PER_KEY:
+            return False
     is_large = sizes.groups(list(columns_in(grouping.keys.values()).values()), rows) >= builder.least.repartitioned_rows
     return is_large and sizes.leaf_rows[leaf] <= rows and joined <= FINER_TIMES_MAX * sizes.groups(own_keys, rows)
 

@@ -147,7 +147,7 @@ class Planner:
         return self._builder.derived(Select(self._builder.outputs(rows.columns), rows.item, is_distinct=True), DIVIDED, size)
 
     def _select(self, select: Select, needed: Collection[str], *, is_result: bool = False) -> Rows:
-        select = with_early_groups(select, self._builder)
+        select = with_early_groups(select, self._builder) if self._sizes.nodes > 1 else select
         is_plain_rows = not is_grouped(select) and not window_calls(*select.results) and not select.is_distinct
         first = None if is_grouped(select) else first_rows(select, self._tree)
         select = self._without_star(replace(select, ctes=()), needed)

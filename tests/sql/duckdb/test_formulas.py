@@ -76,6 +76,7 @@ def python_rows(monkeypatch: pytest.MonkeyPatch) -> Counter[PythonUdf]:
         ("SELECT g, avg(x) FROM t GROUP BY g ORDER BY count(*), g LIMIT 5", 5),
         ("SELECT g FROM t GROUP BY g ORDER BY count(*), avg(d) DESC LIMIT 5", 10),
         (f"SELECT max(q) FROM ({MEANS}) m", 3),
+        (f"SELECT g, a FROM ({MEANS}) m WHERE a::float8 / (g + 1) > 100", 10),
     ],
 )
 def test_python_gets_only_ties_and_results(query: str, rows_max: int, python_rows: Counter[PythonUdf]) -> None:
