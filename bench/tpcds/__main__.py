@@ -187,7 +187,7 @@ def main(
         label = f"{suite.title} at scale {scale:g}, {count} {'node' if count == 1 else 'nodes'}{' with a core each' * is_pinned}"
         figure = (label, *result.figure(results.get(1) if count > 1 else None, is_pinned=is_pinned))
         click.echo(" | ".join(figure))
-        if scale >= 1 and not (chosen or kept or original or query_memory):
+        if scale >= 1 and not (chosen or query_memory):
             keep(*figure)
 
 
