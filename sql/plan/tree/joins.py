@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.scalars.system_columns import with_key_conditions
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.properties import has_volatile
@@ -318,7 +319,7 @@ class _JoinSearch:
             if item.needs or item.may_repeat:
                 with suppress(NoOrderError):
                     loop = self._nested_loop(outer, at, on, ordered)
-                    plans.append(self._with_late_queries(loop, at, on, ordered) if type(loop.inner) is Filter else loop)
+                    plans.append(self._with_late_filter(loop, at, on, ordered) if type(loop.inner) is Filter else loop)
             if not item.needs and not ordered.order and not (plans and _is_lookup(outer, plans[0])):
                 plans += self._hash_and_merge_joins(outer, at, on, plans[0].estimate.rows if plans else None)
             if not plans:
@@ -341,14 +342,19 @@ class _JoinSearch:
             self._plans[key] = cheaper_executor(node, scope.plan(node, request), scope, request)
         return self._plans[key]
 
-    def _with_late_queries(self, loop: NestedLoop, at: int, on: Sequence[_Condition], ordered: Request) -> Operator:
-        """Test sub-queries after a nested loop if they only filter its inner rows.  The loop can then read for many rows at once."""
+    def _with_late_filter(self, loop: NestedLoop, at: int, on: Sequence[_Condition], ordered: Request) -> Operator:
+        """Test the conditions that only filter the inner rows after a nested loop.  The loop can then read for many rows at once.
+
+        These are sub-queries, and all conditions on a LATERAL with a LIMIT.
+        """
         if loop.kind is not JoinKind.INNER or loop.has_effects or loop.source.estimate.is_single:
             return loop
-        if not (late := [each.node for each in on if has_query(each.node)]):
+        item = self._items[at]
+        early = [] if item.needs and _has_limit(item.node) else [each for each in on if not has_query(each.node)]
+        if len(early) == len(on):
             return loop
-        plain = self._nested_loop(loop.source, at, [each for each in on if not has_query(each.node)], ordered)
-        plan = filtered(plain, late, self._scope)
+        late = [each.node for each in on if not any(each is other for other in early)]
+        plan = filtered(self._nested_loop(loop.source, at, early, ordered), late, self._scope)
         return plan if self._cost(plan) < self._cost(loop) or math.isclose(self._cost(plan), self._cost(loop)) else loop
 
     def _nested_loop(self, outer: Operator, at: int, on: Sequence[_Condition], ordered: Request) -> NestedLoop:
@@ -422,6 +428,11 @@ class _JoinSearch:
             if item.names.isdisjoint(column_names([outer])) and self._names & column_names([inner]) <= item.names:
                 return outer, inner
         return None
+
+
+def _has_limit(item: Item) -> bool:
+    limit = item.query.limit if isinstance(item, Derived) and isinstance(item.query, Select) else None
+    return limit is not None and not is_barrier(limit)
 
 
 def _is_outside(value: Scalar, names: frozenset[str]) -> bool:

@@ -220,3 +220,10 @@ def test_the_first_rows_of_a_join_of_common_values_come_from_the_row_executor(da
     database.execute("INSERT INTO members SELECT id, CASE WHEN id % 4 = 1 THEN 0 ELSE id % 4000 END FROM visits; ANALYZE members")
     query = "SELECT a.id, b.id FROM members a JOIN members b ON b.team = a.team ORDER BY a.id, b.id DESC LIMIT 50"
     assert "Executor: rows" in plan(database, query)
+
+
+def test_a_condition_on_a_limited_lateral_stands_above_the_lookups(database):
+    before = "SELECT * FROM sites t WHERE t.id < s.id ORDER BY t.id DESC LIMIT 1"
+    query = f"SELECT s.id FROM sites s, LATERAL ({before}) b WHERE upper(b.name) = 'SITE 7'"
+    assert answer(database, query, "rows") == [(8,)]
+    assert plan(database, query, "rows").splitlines()[1].startswith("  Filter: ")
