@@ -88,6 +88,9 @@ DUCKDB_DISTANCES = 20
 """DuckDB computes the distances of so many vectors at the cost of one row in the row executor."""
 JOIN_ERROR = 4
 """The rows that a lookup join finds may be overestimated so many times, because a few common values raise the mean."""
+FILTERED_ROWS_MIN, FILTERED_JOIN_SHARE = 500_000, 0.6
+"""Join keys drop most rows of so large a table before DuckDB gets them (`key_transfer`), at 2 ns a value.  Queries with such a join
+take between a fifth and this share of their cost."""
 CORRELATED_ROWS_MAX = 100
 """DuckDB may find so many rows for each outer row.  With more, it should rather take the whole join."""
 FIRST_RUNS_MAX = 16
@@ -206,6 +209,9 @@ def adaptive(by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Sco
     budget = int(round(_duckdb_cost(by_rows, scope), -2))
     excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_duckdb.pairs for scan in scans) else 1)
     duckdb_runs = 0 if excess <= 1 or _has_assumed_sizes(by_rows, scope) else min(math.ceil(excess), FIRST_RUNS_MAX)
+    # Only now, because the estimate by rows overrates its own parts in DuckDB as much.
+    if any(_gets_join_keys(scan, scope) for scan in scans):
+        budget = int(round(budget * FILTERED_JOIN_SHARE, -2))
     return Adaptive(
         columns=by_rows.columns,
         estimate=by_rows.estimate,
@@ -215,6 +221,12 @@ def adaptive(by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Sco
         duckdb_runs=duckdb_runs,
         may_end_early=duckdb_runs > 0 and not scope.planning.options.is_rewritten and _may_end_early(by_rows),
     )
+
+
+def _gets_join_keys(scan: Scan, scope: Scope) -> bool:
+    """Tell whether a scan looks up the keys of another table in a large one."""
+    statistics = scope.planning.statistics_of(scan.table)
+    return statistics is not None and statistics.rows >= FILTERED_ROWS_MIN and any(map(is_correlated, scan.access.taken))
 
 
 def _may_end_early(plan: Operator) -> bool:

@@ -6,6 +6,7 @@ import re
 import pytest
 
 import dsdb
+from dsdb.sql.plan.tree import duckdb_parts
 from tests.differential.cliffs.rows_read import rows_read
 
 ROWS = 30_000
@@ -143,6 +144,15 @@ def test_the_budget_counts_texts_and_the_tables_that_a_join_looks_up(database):
     assert texts >= numbers + 200
     joined = "SELECT v.* FROM sites s JOIN {} v ON v.id = s.owner WHERE s.id < 9"
     assert budget(database, joined.format("visits")) >= budget(database, joined.format("sites")) + 400
+
+
+def test_the_budget_is_lower_if_join_keys_filter_a_large_table(database, monkeypatch):
+    queries = ("SELECT v.* FROM sites s JOIN visits v ON v.id = s.owner WHERE s.id < 9", "SELECT code FROM visits WHERE site = 7")
+    joined, alone = (budget(database, query) for query in queries)
+    monkeypatch.setattr(duckdb_parts, "FILTERED_ROWS_MIN", ROWS)
+    # Another text gets a new plan.
+    assert budget(database, f"{queries[0]} AND true") == round(joined * duckdb_parts.FILTERED_JOIN_SHARE, -2)
+    assert budget(database, f"{queries[1]} AND true") == alone
 
 
 def test_duckdb_scans_one_side_of_a_union_whose_rows_then_look_up_others(database):
