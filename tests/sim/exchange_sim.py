@@ -34,7 +34,7 @@ from dsdb.node.node_config import QUERY_BYTES
 from dsdb.sql.duckdb.runtime import spool
 from dsdb.sql.errors import OutOfMemoryError, SerializationError, SqlError
 from dsdb.sql.plan import strategy
-from dsdb.sql.plan.exchanges import builder, early_groups, sizes
+from dsdb.sql.plan.exchanges import builder, early_groups, printing, sizes
 from dsdb.sql.plan.exchanges import queries as exchange_queries
 from dsdb.sql.ports.transactions import ExchangeBrokenError
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account, clear_frames
@@ -176,6 +176,7 @@ class ExchangeSimulation(Simulation):
             (early_groups, "WIDE_KEYS_BYTES", 0),
             (early_groups, "FINER_TIMES_MAX", 1e9),
             (task, "LARGE_ROWS_MIN", 0),
+            (printing, "GAPS_ROWS_MIN", 0),
         ):
             wrap(module, name, lambda _, value=value: value)
 

@@ -31,7 +31,7 @@ from dsdb.sql.plan.exchanges.distribution import DIVIDED, Rows
 from dsdb.sql.plan.exchanges.queries import Planner
 from dsdb.sql.plan.exchanges.sizes import Sizes
 from dsdb.sql.plan.runs.scaled_decimals import likely_forms, with_scaled_columns
-from dsdb.sql.plan.runs.stages import leaf_scan, query_sql, scan_name, streamed, view_sql
+from dsdb.sql.plan.runs.stages import GAPS_ROWS_MIN, leaf_scan, query_sql, scan_name, streamed, view_sql
 from dsdb.sql.ports.stage_graph import (
     ALL_BUCKETS,
     ANY_BUCKET,
@@ -184,7 +184,15 @@ class _Printer:
 
     def _sql(self, query: Query, views: Mapping[str, str]) -> str:
         with decimals.in_64_bits() if self._request.is_narrow else nullcontext():
-            return query_sql(query, self._parameters, views)
+            return query_sql(query, self._parameters, views, is_large=self._is_large(query))
+
+    def _is_large(self, query: Query) -> bool:
+        """Tell whether a stage may join many rows."""
+        builder, names = self._builder, _input_names(query)
+        rows = [self._request.known[builder.scans[name].leaf.input_name].rows_read for name in names if name in builder.scans]
+        sources = [builder.exchanges[name].source for name in names if name in builder.exchanges]
+        rows += [builder.stages[source].rows.size for source in sources if source in builder.stages]
+        return max(rows, default=0) >= GAPS_ROWS_MIN
 
     def _scaled(self, query: Query, leaves: Mapping[str, LeafPlan]) -> ScaledQuery | None:
         """Print a stage's query over the numbers of its plain DECIMALs, if it gains by that."""
