@@ -24,6 +24,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import StatementInfo
 from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.text.comments import split_comments
 from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, Fingerprint, scan
 from dsdb.sql.text.scanner import MASKED_STRING, Kind, masked, replaced, written
 from dsdb.sql.types.text_format import format_text
@@ -120,7 +121,8 @@ class StatementStatistics:
         parameters: Sequence[Parameter] = (),
     ) -> None:
         """Record runs that end now, and took so long together.  now: in trio's time."""
-        form = _known_form(text) if len(text) <= FORM_CHARS_MAX else form_of(text)
+        bare = split_comments(text).bare if ("/*" in text or "--" in text) and len(text) <= SCANNED_CHARS_MAX else text
+        form = _known_form(bare) if len(bare) <= FORM_CHARS_MAX else form_of(bare)
         if (entry := self._entries.get((user, database, form))) is None:
             if len(self._entries) >= ENTRIES_MAX:
                 self._evict()

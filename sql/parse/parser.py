@@ -30,6 +30,7 @@ from dsdb.sql.parse.session.explain_options import ExplainOptions, take_explain_
 from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
 from dsdb.sql.parse.trees import CHAIN_POSITION, START, least_position, own_position
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
+from dsdb.sql.text.comments import Commented
 from dsdb.sql.text.fingerprint import AssignedLiterals, Literals
 from dsdb.sql.text.keywords import word_set
 from dsdb.sqlglot_copy import exp
@@ -74,12 +75,12 @@ OwnStatement: TypeAlias = SimpleStatement | ExplainStatement | PrepareStatement 
 class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     """One statement.
 
-    text: its part of the text that the client sent.  parameters: the highest parameter number.
+    text: its part of the parsed text.  parameters: the highest parameter number.
     cell_rows: the rows of long VALUES that the tree has as cells (`values_cells`).  tokens: how many the parser has read.
     as_of: the text after AS OF SYSTEM TIME, which the tree lacks.
     start: the offset of its text when it was parsed.  literals: if the tree is that of another text of its fingerprint (`text_cache`).
     key: identifies it in the cache of plans, if its text does not.
-    offset: of the parsed text in the client's, if that was a script (`scripts`); positions of errors lack it.
+    offset: of the parsed text in the client's, if that was a script (`scripts`).
     """
 
     text: str
@@ -98,6 +99,20 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     """The token after READ PARTITION."""
     drop_notice: object = None
     """A long statement has a `DropNotice`, so that the garbage collector frees its tree soon after its last use."""
+    commented: Commented | None = None
+    """The client's text, if that was parsed without its comments."""
+    written: str = ""
+    """Its part of that text, if there were comments between tokens."""
+
+    @property
+    def client_text(self) -> str:
+        """Its text as the client has written it."""
+        return self.written or self.text
+
+    def client_position(self, position: int | None) -> int | None:
+        """Return the position of an error in the client's text, for one in the parsed text."""
+        own = position if self.commented is None else self.commented.source_position(position)
+        return own and own + self.offset
 
     @property
     def is_query_or_write(self) -> bool:

@@ -10,7 +10,7 @@ Invariants:
 - Without a scheduler, as in simulations, only long texts go to a thread.
 """
 
-from collections.abc import Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable
 from contextvars import ContextVar
 from typing import TypeVar
 
@@ -68,6 +68,17 @@ async def plan_once(
             pass
         finally:
             _tokens_left.reset(token)
+
+    async def in_thread() -> T:
+        return keep(await run_in_thread(_as_heavy, make))
+
+    return await share_work(key, known, in_thread)
+
+
+async def share_work(key: Hashable, known: Callable[[], T | None], work: Callable[[], Awaitable[T]]) -> T:
+    """Do some work that fills a cache, unless another task is at it, and `known` then finds its result.  key: as for `plan_once`."""
+    if is_threadless():
+        return await work()
     _running.set(running := _running.get({}))
     while (ended := running.get(key)) is not None:
         await ended.wait()
@@ -75,7 +86,7 @@ async def plan_once(
             return found
     running[key] = ended = trio.Event()
     try:
-        return keep(await run_in_thread(_as_heavy, make))
+        return await work()
     finally:
         del running[key]
         ended.set()

@@ -2,6 +2,8 @@
 
 Large values, such as plans of statements that list many keys, are evicted before all others while they fill more than half of the cache.
 The garbage collector learns of evicted values through listeners, and of values that no cache stores through a `DropNotice`.
+
+Not here: evicting by use (`usage_cache`).
 """
 
 from collections.abc import Callable, Iterator
@@ -52,7 +54,7 @@ class SizedCache(Generic[V]):
         """Sizes of the large values, the oldest first."""
         self.size = 0
         """Sum of the estimated sizes, in bytes."""
-        self.get = self._values.get
+        self.get: Callable[[object], V | None] = self._values.get
         _caches.add(self)
 
     def __len__(self) -> int:
@@ -64,16 +66,19 @@ class SizedCache(Generic[V]):
         if size > self._bytes_max // 4:
             return
         while len(self._values) >= self._entries_max or self.size + size > self._bytes_max:
-            self.evict(next(iter(self._large if sum(self._large.values()) > self._bytes_max // 2 else self._values)))
+            self.evict(next(iter(self._large)) if sum(self._large.values()) > self._bytes_max // 2 else self._least_useful())
         self._values[key], self._sizes[key] = value, size
         self.size += size
         if size > self._bytes_max // LARGE_PART:
             self._large[key] = size
 
+    def _least_useful(self) -> object:
+        return next(iter(self._values))
+
     def keys_where(self, is_useless: Callable[[V], bool]) -> Iterator[object]:
         """Yield the keys whose values satisfy a condition, and None after some that do not.  The cache may change meanwhile."""
         for number, key in enumerate(list(self._values), start=1):
-            if (value := self.get(key)) is not None and is_useless(value):
+            if (value := self._values.get(key)) is not None and is_useless(value):
                 yield key
             elif not number % STEP_ENTRIES:
                 yield None
@@ -81,7 +86,7 @@ class SizedCache(Generic[V]):
     def evict(self, key: object) -> None:
         """Remove the value of a key, if it has one, and tell the listeners."""
         for listener in eviction_listeners if key in self._values else ():
-            listener((key, self.get(key)))
+            listener((key, self._values.get(key)))
         self._drop(key)
 
     def drop_where(self, is_useless: Callable[[Any], bool]) -> None:

@@ -79,7 +79,7 @@ async def run_attempt(
     """
     session, attempt, catalog = execution.session, execution.attempt, execution.catalog
     transaction, is_held, cached = session.transaction, execution.holds_catalog, None
-    session.now, execution.text = now, statement.text
+    session.now, execution.text = now, statement.written or statement.text
     if transaction is None:
         session.statement_began, session.reads_past = now, statement.as_of is not None
     else:
@@ -263,7 +263,7 @@ def _holding_arrays(values: Sequence[Datum]) -> Iterator[None]:
 async def _check_described(described: PreparedStatement, cached: CachedPlan, execution: Execution, result: Result) -> None:
     """Fail a query before its commit if its client expects other columns, because the client will repeat it."""
     has_effects = cached.duties.is_query and not cached.duties.is_pure
-    if has_effects and described.statement.text == execution.text and not execution.attempt.is_replay:
+    if has_effects and described.statement.client_text == execution.text and not execution.attempt.is_replay:
         await check_columns(described.columns, result)
 
 

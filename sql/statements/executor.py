@@ -410,11 +410,12 @@ class StatementExecutor:
     ) -> PreparedStatement:
         try:
             return await self._planner.describe(session, statement, types, catalog)
-        except NanError:
-            if session.settings["allow_nan"] == "on":
+        except SqlError as error:
+            if not isinstance(error, NanError) or session.settings["allow_nan"] == "on":
+                error.position = statement.client_position(error.position)
                 raise
         with turned_on("allow_nan", session):
-            return await self._planner.describe(session, statement, types, catalog)
+            return await self._described(session, statement, types, catalog)
 
     async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
         """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
@@ -544,7 +545,7 @@ def _prepare_for_client(error: SqlError, session: SessionState, statement: Parse
         # The client will repeat the statement, and must not get its session locks twice.
         session.locks.undo_attempt()
     else:
-        error.position = error.position and error.position + statement.offset
+        error.position = statement.client_position(error.position)
 
 
 def _given_up(statement: ParsedStatement, attempts: int, blocked_s: float) -> SerializationError:

@@ -2,6 +2,7 @@
 
 Invariants:
 - A plan from the cache equals the plan that the wanted version of the catalogue would give.
+- No key of a cache has the comments of a query or a write.
 - Schema changes are not cached, because they rarely repeat.
 
 Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`);
@@ -34,7 +35,7 @@ from dsdb.sql.bind.statements.bound_statement import (
 )
 from dsdb.sql.bind.statements.lock_modes import table_modes
 from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
-from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
+from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text, with_comments
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.lock_modes import LockMode
@@ -61,12 +62,14 @@ from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement
 from dsdb.sql.parse.session.transactions import LockStatement, SetConstraints
+from dsdb.sql.parse.tokenizer import check_text
 from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
 from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
-from dsdb.sql.resources.planning_work import plan_once
+from dsdb.sql.resources.planning_work import plan_once, share_work
 from dsdb.sql.resources.sized_cache import SizedCache
+from dsdb.sql.resources.usage_cache import UsageCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, VALUES_MAX, run_in_thread
 from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.commands.settings import SetPlan
@@ -79,9 +82,9 @@ from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.duties import duties_of
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
-from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, AssignedLiterals
+from dsdb.sql.text.comments import split_comments
+from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, AssignedLiterals, scan
 from dsdb.sql.text.plurals import counted
-from dsdb.sql.text.trace_comments import TRACE_KEY, split_trace
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Kind
@@ -139,10 +142,10 @@ class StatementPlanner:
         self.identity = object()
         """Stands for the node in caches that the nodes of a process share."""
         self._texts = TextCache(scale)
-        self._plans = SizedCache[CachedPlan](bytes_max=scale * PLANS_BYTES_MAX, entries_max=scale * PLANS_MAX)
+        self._plans = UsageCache[CachedPlan](bytes_max=scale * PLANS_BYTES_MAX, entries_max=scale * PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
-        self._descriptions = SizedCache[_Description](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
+        self._descriptions = UsageCache[_Description](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
         """Of queries and writes.  Some drivers ask for it before each run."""
         self._general_heads = SizedCache[bool](bytes_max=PLANS_BYTES_MAX // 64, entries_max=scale * PLANS_MAX)
         """The heads of the general texts that have occurred."""
@@ -155,19 +158,38 @@ class StatementPlanner:
 
     async def prepare_in_thread(self, text: str) -> Sequence[ParsedStatement]:
         """Do the same as `prepare`, but parse a long text in a worker thread, and a script statement by statement."""
-        if TRACE_KEY in text:
-            text = split_trace(text).text
         if len(text) > SCANNED_CHARS_MAX:
-            return await (self.prepare_in_dialect(text) if sets_dialect(text) else parse_script(text, self._texts.get, self._parse))
+            return await (self.prepare_in_dialect(text) if sets_dialect(text) else parse_script(text, self._known_part, self._parse_part))
+        if "/*" in text or "--" in text:
+            return await (self.prepare_in_dialect if ";" in text and sets_dialect(text) else self._parse_commented)(text)
         return self._texts.get(text) or await (self.prepare_in_dialect if ";" in text and sets_dialect(text) else self._parse)(text)
 
     async def prepare_in_dialect(self, text: str) -> Sequence[ParsedStatement]:
         """Do the same for a session in another dialect, or for a text that may set one."""
 
         async def parse(part: str) -> Sequence[ParsedStatement]:
-            return self._texts.get(part) or await self._parse(part)
+            return self._known_part(part) or await self._parse_part(part)
 
         return await parse_in_dialect(text, parse)
+
+    def _known_part(self, part: str) -> Sequence[ParsedStatement] | None:
+        """Return the statements of a part of a script from the cache."""
+        if len(part) > SCANNED_CHARS_MAX or not ("/*" in part or "--" in part) or "\0" in part:
+            return self._texts.get(part)
+        commented = split_comments(part)
+        return (found := self._texts.get(commented.bare)) and with_comments(found, commented)
+
+    async def _parse_part(self, part: str) -> Sequence[ParsedStatement]:
+        return await (self._parse_commented if "/*" in part or "--" in part else self._parse)(part)
+
+    async def _parse_commented(self, text: str) -> Sequence[ParsedStatement]:
+        check_text(text)
+        commented = split_comments(text) if len(text) <= SCANNED_CHARS_MAX else await run_in_thread(split_comments, text)
+        try:
+            return with_comments(self._texts.get(commented.bare) or await self._parse(commented.bare), commented)
+        except SqlError as error:
+            error.position = commented.source_position(error.position)
+            raise
 
     async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
         is_wide = len(text) > SCANNED_CHARS_MAX or text.count(",") >= ROW_VALUES_MIN - 1
@@ -176,17 +198,27 @@ class StatementPlanner:
                 with suppress(SqlError):
                     return (await self._by_general_text(literals),)
             self._general_heads.keep(literals.head, True, len(literals.head))
-        return await self._parse_exact(text)
+        return await self._parse_once(text)
 
     async def _by_general_text(self, literals: AssignedLiterals) -> ParsedStatement:
         text, source = literals.head + literals.tail, literals.source
-        [general] = self._texts.get(text) or await self._parse_exact(text)
+        [general] = self._texts.get(text) or await self._parse_once(text)
         own = source[general.start : general.start + len(general.text) + len(source) - len(text)]
         return msgspec.structs.replace(general, text=own, parameters=0, literals=None, general=(general, literals))
 
     async def _parse_exact(self, text: str) -> tuple[ParsedStatement, ...]:
         with spending(Purpose.PLANNING):
-            return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
+            if len(text) <= SYNCHRONOUS_CHARS_MAX:
+                return self._texts.keep(text, parse_text(text))
+            return self._texts.keep(text, await run_in_thread(parse_text, text))
+
+    async def _parse_once(self, text: str) -> tuple[ParsedStatement, ...]:
+        """Parse a text that the cache lacks.  Clients that send texts of one fingerprint together wait for the first."""
+        if len(text) <= SYNCHRONOUS_CHARS_MAX:
+            return await self._parse_exact(text)
+        key = (self, scan(text)[0] if len(text) <= SCANNED_CHARS_MAX else text)
+        with spending(Purpose.PLANNING):
+            return await share_work(key, partial(self._texts.get, text), partial(self._parse_exact, text))
 
     async def plan_in_thread(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog

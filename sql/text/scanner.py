@@ -37,6 +37,8 @@ _IN_WORD = re.compile(or_non_ascii("A-Za-z0-9_$"))
 _DOLLAR_TAG = deferrable_pattern(rf"\$(?:{or_non_ascii('A-Za-z_')}{or_non_ascii('A-Za-z0-9_')}*+)?\$")
 _LINE_COMMENT = re.compile(r"--[^\n\r]*+")
 _COMMENT_SIGN = re.compile(r"/\*|\*/")
+_NO_COMMENT = re.compile(r"""(?:[^'"$/\-]++|"[^"]*+"|(?<![eE])'[^']*+'|\$[0-9]|-(?!-)|/(?!\*)){0,1000}""")
+"""Matches text without comments, and plain strings.  The match is short, because it holds the GIL."""
 _SPACE = re.compile(r"\s*+")
 _PLAIN_BODY = re.compile(r"[^']*+(?:''[^']*+)*")
 _ESCAPE_BODY = re.compile(r"[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*", re.DOTALL)
@@ -114,6 +116,18 @@ def after_comments(text: str, at: int = 0) -> int:
         if not text.startswith(("--", "/*"), at) or (comment := _comment(text, at)).reopening:
             return at
         at = comment.end
+
+
+def comment_spans(text: str) -> list[tuple[int, int]]:
+    """Return the start and the end of each closed comment.  This is faster than `parts_of`, because it makes no parts of plain strings."""
+    spans: list[tuple[int, int]] = []
+    at, last = 0, max(text.rfind("/*"), text.rfind("--"))
+    while at <= last and (at := _end_of(_NO_COMMENT, text, at)) <= last:
+        part = _part_opened(text, at, 0) if _OPENING.match(text, at) else None
+        if part is not None and part.kind is Kind.COMMENT and not part.reopening:
+            spans.append((at, part.end))
+        at = at + 1 if part is None else part.end
+    return spans
 
 
 def find_unquoted(text: str, signs: str, start: int) -> int:

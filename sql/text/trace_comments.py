@@ -2,20 +2,20 @@
 
     SELECT * FROM t WHERE id = $1 /*route='%2Fcart',traceparent='00-5bd66ef5095369c7b0d1f8f4bd33716a-c532cb4098ac3dd2-01'*/
 
-Such a comment differs in each run.  So caches and statistics get the text without it.
+Such a comment differs in each run.  So the examples of statistics and the slow statements have the text without it.
 
 Invariants:
-- What precedes the end of the last statement keeps its offset, so positions of errors stay right.
 - Only a real comment counts, and no text in a literal.  In a text that is too long for the caches, only one at either end counts.
+
+Not here: keeping comments of any kind out of the caches' keys (`comments`).
 """
 
 import re
-from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import unquote
 
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
-from dsdb.sql.text.scanner import Kind, parts_of
+from dsdb.sql.text.scanner import comment_spans
 
 TRACE_KEY = "traceparent"
 """A text without this word has no such comment."""
@@ -45,12 +45,10 @@ def split_trace(text: str) -> TracedText:
     return TracedText(text, last if TRACE_KEY in last or first is None else first[0])
 
 
-@lru_cache(128)
 def _split_short(text: str) -> TracedText:
-    found = [part for part in parts_of(text) if part.kind is Kind.COMMENT and not part.reopening]
     bare, comment = text, ""
-    for part in reversed(found):
-        if text.find(TRACE_KEY, part.start, part.end) >= 0:
-            before, comment, after = bare[: part.start], text[part.start : part.end], bare[part.end :]
-            bare = before.ljust(part.end) + after if after.strip("; \t\r\n") else before.rstrip(" \t\r\n")
+    for start, end in reversed(comment_spans(text)):
+        if text.find(TRACE_KEY, start, end) >= 0:
+            before, comment, after = bare[:start], text[start:end], bare[end:]
+            bare = before.ljust(end) + after if after.strip("; \t\r\n") else before.rstrip(" \t\r\n")
     return TracedText(bare, comment)

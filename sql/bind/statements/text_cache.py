@@ -9,6 +9,7 @@ Invariants:
 - Schema changes, steps of subscriptions and long VALUES of several rows without parameters are not cached.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -18,7 +19,9 @@ from dsdb.sql.bind.literal_parameters import literal_nodes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
-from dsdb.sql.resources.sized_cache import DropNotice, SizedCache
+from dsdb.sql.resources.sized_cache import DropNotice
+from dsdb.sql.resources.usage_cache import UsageCache
+from dsdb.sql.text.comments import Commented
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, offsets_of, scan
 from dsdb.sqlglot_copy import exp
 
@@ -51,8 +54,8 @@ class TextCache:
 
     def __init__(self, scale: int = 1) -> None:
         """scale: multiplies the limits."""
-        self._texts = SizedCache[tuple[ParsedStatement, ...]](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
-        self._templates = SizedCache[Template](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
+        self._texts = UsageCache[tuple[ParsedStatement, ...]](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
+        self._templates = UsageCache[Template](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
         """By fingerprint.  One with fixed literals is also there by its fingerprint and those."""
 
     def get(self, text: str) -> tuple[ParsedStatement, ...] | None:
@@ -134,6 +137,18 @@ def _template(text: str, statements: tuple[ParsedStatement, ...]) -> Template | 
             return None
         forms.append(Form(Fingerprint(pieces, fingerprint.quotes[first : last + 1]), first))
     return Template(statements, tuple(forms), tuple([at for at in range(len(texts)) if at not in varying])) if varying else None
+
+
+def with_comments(statements: Sequence[ParsedStatement], commented: Commented) -> list[ParsedStatement]:
+    """Let the statements of a bare text know the client's text."""
+    found, end = [], 0
+    for statement in statements:
+        # A statement that shares its tree has the `start` of another text.
+        start = commented.bare.find(statement.text, end)
+        end = start + len(statement.text)
+        written = commented.written(start, end) if len(commented.shifts) > 1 else ""
+        found.append(msgspec.structs.replace(statement, commented=commented, written=written))
+    return found
 
 
 def exact(statement: ParsedStatement) -> ParsedStatement:

@@ -71,4 +71,4 @@ def prepared_statement_rows(view: CatalogView) -> Rows:
     """Yield pg_prepared_statements: those of PREPARE, and the named ones of the protocol."""
     for name, prepared in view.execution.session.prepared.items():
         origin = {"prepare_time": prepared.prepare_time, "from_sql": prepared.is_from_sql}
-        yield {"name": name, "statement": prepared.statement.text, "parameter_types": prepared.type_oids, **origin}
+        yield {"name": name, "statement": prepared.statement.client_text, "parameter_types": prepared.type_oids, **origin}

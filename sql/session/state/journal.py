@@ -108,7 +108,7 @@ class Journal(msgspec.Struct, eq=False):
 
     def add(self, step: JournalStatement) -> None:
         """Record a statement."""
-        outcome, size = step.outcome, STEP_BYTES + CHAR_BYTES * len(step.statement.text)
+        outcome, size = step.outcome, STEP_BYTES + CHAR_BYTES * len(step.statement.written or step.statement.text)
         if step.calls.results or step.before[1] or outcome.notices:
             if step.calls.results > RESULTS_MAX:
                 self.close()

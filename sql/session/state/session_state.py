@@ -234,10 +234,10 @@ class SessionState:
 
     def take_prepared(self, name: str, statement: PreparedStatement) -> None:
         """Keep a prepared statement.  Raises OutOfMemoryError."""
-        self._new_chars += len(statement.statement.text)
+        self._new_chars += len(statement.statement.client_text)
         if self._new_chars * PREPARED_TIMES > FREE_BYTES:
             self._prepared_memory.close()
-            chars = self._new_chars + sum([len(other.statement.text) for other in self.prepared.values()])
+            chars = self._new_chars + sum([len(other.statement.client_text) for other in self.prepared.values()])
             self._prepared_memory.cover_or_fail(chars * PREPARED_TIMES, "the prepared statements of the session need")
             self._new_chars = 0
         self.prepared[name] = statement

@@ -152,7 +152,7 @@ class Replayer:
             for step in transaction.journal.steps:
                 if isinstance(step, JournalStatement):
                     if not await self._repeat_statement(session, transaction, step):
-                        transaction.differing = step.statement.text
+                        transaction.differing = step.statement.client_text
                         return False
                     await turn()
                 else:
