@@ -20,6 +20,7 @@ from bench.stalls.timed import TimedWatch
 from dsdb.env.garbage_collector import COLLECTOR
 from dsdb.env.poller import Poller
 from dsdb.sql.resources.sized_cache import cached_bytes, eviction_listeners
+from dsdb.sql.statements.plan_cache import UNCOLLECTED_PARTS
 
 AFTER_S = 0.3
 """Time for the clean-up of a case."""
@@ -58,6 +59,7 @@ def main(names: Sequence[str], rows: int, limit_ms: float, counted: bool) -> Non
             watch.watch(poller)
             # As in `dsdb start`, once for the process.
             if not gc.isenabled():
+                COLLECTOR.skipped_classes = UNCOLLECTED_PARTS
                 eviction_listeners.append(COLLECTOR.note_evicted)
                 trio.lowlevel.spawn_system_task(COLLECTOR.run, cached_bytes)
 

@@ -65,6 +65,7 @@ from dsdb.node.store_directory import check_place, full_disk_at_start
 from dsdb.session.spans import checked_endpoint
 from dsdb.sql.catalog.postgres_versions import POSTGRES_VERSIONS
 from dsdb.sql.resources.sized_cache import cached_bytes, drop_listeners, eviction_listeners
+from dsdb.sql.statements.plan_cache import UNCOLLECTED_PARTS
 from dsdb.sql.types.collation import built_in_collations
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
@@ -514,6 +515,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None, 
         if has_crashed:
             node.note_crash()
             log.warning(RECOVERED)
+        COLLECTOR.skipped_classes = UNCOLLECTED_PARTS
         eviction_listeners.append(COLLECTOR.note_evicted)
         drop_listeners.append(COLLECTOR.note_dropped)
         nursery.start_soon(COLLECTOR.run, cached_bytes, lambda: 0 if node.parts is None else node.parts.store.cached_objects())

@@ -16,14 +16,15 @@ import sys
 import weakref
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
-from functools import partial
-from itertools import chain, compress, islice, repeat, takewhile, tee
+from functools import cache, lru_cache, partial
+from itertools import chain, compress, filterfalse, islice, repeat, takewhile, tee
 from operator import add, and_, call, is_not, ne
 from types import FunctionType, ModuleType
 
 _HEADER_BYTES = 2 * ctypes.sizeof(ctypes.c_void_p)
 """The collector's header lies before an object.  Its first word links to the next header."""
 _LINK_FLAGS = 0b11
+_CLASSES_MAX = 1_024
 
 # A call of this type keeps the GIL.
 _untrack = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyObject_GC_UnTrack", ctypes.pythonapi))
@@ -97,21 +98,33 @@ def thaw(objects: Iterable[object]) -> None:
     _atomically(_thawing(map(id, held)))
 
 
-def thaw_parts(value: object, count_max: int) -> int:
-    """Thaw a value and the objects nearest to it, but no classes, modules or global variables.  Return how many."""
+def thaw_parts(value: object, count_max: int, skipped: tuple[type, ...] = ()) -> int:
+    """Thaw a value and the objects nearest to it, but no classes, modules or global variables.  Return how many.
+
+    skipped: the classes of further objects that stay frozen, with all that only they lead to.
+    """
     found: dict[int, object] = {}
     level: Iterable[object] = [value]
+    is_entered = _entering(skipped)
     while room := count_max - len(found):
-        tracked = filter(gc.is_tracked, islice(level, 4 * room))
-        new = dict(islice(((id(each), each) for each in tracked if id(each) not in found and not issubclass(type(each), _SHARED)), room))
-        if not new:
+        # Built-in functions do this several times as fast as a loop, and each new text of a full cache pays for it.
+        tracked = list(filter(gc.is_tracked, islice(level, 4 * room)))
+        entered = list(compress(tracked, map(is_entered, map(type, tracked))))
+        by_id = dict(zip(map(id, entered), entered))
+        if not (new := {key: by_id[key] for key in islice(filterfalse(found.__contains__, by_id), room)}):
             break
         found |= new
         # The objects are read lazily, because the value may refer to a catalogue, whose next level is huge.
-        parts = (each.__closure__ if type(each) is FunctionType else each for each in new.values())
+        parts = [each.__closure__ if type(each) is FunctionType else each for each in new.values()]
         level = chain.from_iterable(map(gc.get_referents, parts))
-    thaw(found.values())
+    _atomically(_thawing(iter(found)))
     return len(found)
+
+
+@cache
+def _entering(skipped: tuple[type, ...]) -> Callable[[type], bool]:
+    """Return the test of whether `thaw_parts` enters the objects of a class."""
+    return lru_cache(_CLASSES_MAX)(lambda class_: not issubclass(class_, (*_SHARED, _Marker, *skipped)))
 
 
 def _calling(*functions: Callable[[], object]) -> Iterator[object]:

@@ -99,6 +99,8 @@ class GarbageCollector:
         """Growth of the heap from which the next pass is due."""
         self.is_overloaded: Callable[[], bool] = lambda: False
         """Tells whether the node sheds load.  Meanwhile a pass that is not urgent almost stands still."""
+        self.skipped_classes: tuple[type, ...] = ()
+        """The parts of evicted values that need no collection, because others share them, or because they lead to no cycle."""
 
     async def run(self, cached_bytes: Callable[[], int] = lambda: 0, cached_objects: Callable[[], int] = lambda: 0) -> NoReturn:
         """Freeze all objects, then collect until cancelled.  They stay frozen, so that a stopping node does not pause either.
@@ -138,7 +140,7 @@ class GarbageCollector:
             if self._thawed > SURVIVORS_MAX:
                 self._collect()
             began = self._clocks()
-            self._thawed += thaw_parts(value, EVICTED_OBJECTS_MAX)
+            self._thawed += thaw_parts(value, EVICTED_OBJECTS_MAX, self.skipped_classes)
             self._record_pause(began)
 
     def note_dropped(self, value: object) -> None:

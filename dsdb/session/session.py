@@ -52,7 +52,7 @@ from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
-from dsdb.sql.text.trace_comments import TRACE_KEY, TracedText, split_trace
+from dsdb.sql.text.comments import TRACE_KEY, TracedText, split_trace
 from dsdb.timeline import NO_MARKS, NO_TIMELINE, TIMELINE, Lateness, Purpose, Timeline
 
 with deferrable_imports():

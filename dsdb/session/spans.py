@@ -1,4 +1,4 @@
-"""Exports statements as OpenTelemetry spans, which continue the trace that a comment names (`dsdb.sql.text.trace_comments`).
+"""Exports statements as OpenTelemetry spans, which continue the trace that a comment names (`dsdb.sql.text.comments`).
 
     a statement ends ─▶ span, with its times ─▶ the SDK's queue ─▶ the SDK's thread ── OTLP over HTTP ──▶ the operator's receiver
 
@@ -25,7 +25,7 @@ from dsdb import __version__
 from dsdb.session.statement_statistics import form_of
 from dsdb.sql.condition_names import CONDITION_NAMES
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.text.trace_comments import TracedText
+from dsdb.sql.text.comments import TracedText
 from dsdb.timeline import Times
 
 log = logging.getLogger("dsdb.session")

@@ -26,7 +26,7 @@ from dsdb.sql.ports.cluster import StatementInfo
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.text.comments import split_comments
 from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, Fingerprint, scan
-from dsdb.sql.text.scanner import MASKED_STRING, Kind, masked, replaced, written
+from dsdb.sql.text.scanner import MASKED_STRING, Kind, masked, replaced
 from dsdb.sql.types.text_format import format_text
 
 with deferrable_imports():
@@ -38,7 +38,9 @@ FORM_CHARS_MAX = 2_000
 EXAMPLE_CHARS_MAX = 6_000
 """Of an example's text and parameters together."""
 _HAS_PLAN = re.compile(r"[( ]*(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES|TABLE)\b[^;]*", re.IGNORECASE)
-_CONSTANT = re.compile(rf"""(?P<kept>"#+")|{MASKED_STRING}|'#*|(?:(?<![\w$])\d[\d_]*(?:\.[\d_]*)?|\.\d+)(?:[eE][+-]?\d+)?\w*""")
+_CONSTANT = re.compile(rf"""(?P<kept>"[^"]+")|{MASKED_STRING}|'#*|(?:(?<![\w$])\d[\d_]*(?:\.[\d_]*)?|\.\d+)(?:[eE][+-]?\d+)?\w*""")
+_NEEDS_NO_MASK = re.compile(r"""(?:[^'"$/&\-]++|"[^"]++"|(?<!\w)''(?!\s*')|\$(?=[0-9])|-(?!-)|/(?!\*))*""")
+"""The text of most fingerprints: it has no comments, and only plain names and empty strings.  Masking the names of an ORM takes long."""
 _LIST = re.compile(r"\?(?:\s*,\s*\?)+")
 _ROWS = re.compile(r"(\((?:\?|\?, …)\))(?:\s*,\s*\((?:\?|\?, …)\))+")
 _SPACE = re.compile(r"\s+")
@@ -67,7 +69,9 @@ def _form_of(fingerprint: Fingerprint) -> str:
 
 @lru_cache(ENTRIES_MAX)
 def _without_constants(text: str) -> str:
-    found = _CONSTANT.sub(lambda match: written(text, match) if match["kept"] else "?", masked(text[:FORM_CHARS_MAX]))
+    shown = text[:FORM_CHARS_MAX]
+    words = shown if _NEEDS_NO_MASK.fullmatch(shown) else masked(shown)
+    found = _CONSTANT.sub(lambda match: text[match.start() : match.end()] if match["kept"] else "?", words)
     found = _ROWS.sub(r"\1, …", _LIST.sub("?, …", found))
     return _SPACE.sub(" ", found).strip().rstrip(";")
 

@@ -74,13 +74,16 @@ def _has_effect(call: Call) -> bool:
     return call.overload.has_effect
 
 
+_PLAIN_NODES = frozenset({ColumnRef, Constant, Parameter, Comparison, And})
+"""The most common nodes that are no calls."""
+
+
 def _has_call_or_lock(tree: Tree, test: Callable[[Call], bool]) -> bool:
-    has_queries = not isinstance(tree, Scalar)
-    for node in nodes_in(tree):
-        if isinstance(node, Call) and test(node):
-            return True
-        has_queries = has_queries or type(node) is SubQuery
-    return has_queries and takes_locks(tree)
+    nodes = nodes_in(tree)
+    classes = set(map(type, nodes))
+    if not _PLAIN_NODES.issuperset(classes) and any(isinstance(node, Call) and test(node) for node in nodes):
+        return True
+    return (SubQuery in classes or not isinstance(tree, Scalar)) and takes_locks(tree)
 
 
 def takes_locks(tree: Tree) -> bool:

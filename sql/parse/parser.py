@@ -139,6 +139,12 @@ def position_of(node: exp.Expr | None) -> int | None:
     """Return the position of a node's first token in the text, counted in characters from 1, or None if it is unknown."""
     if node is None:
         return None
+    # Most nodes are columns and literals.
+    if type(node) is exp.Column or type(node) is exp.Literal:
+        parts = node.args
+        name = node if type(node) is exp.Literal else parts.get("catalog") or parts.get("db") or parts.get("table") or parts.get("this")
+        if name is not None and (name is node or not START.is_on(node)) and (start := START.get(name)) is not None:
+            return start + 1
     first = node
     while isinstance(first, exp.Binary) and isinstance(first.this, exp.Expr):
         if CHAIN_POSITION.is_on(first):

@@ -17,6 +17,7 @@ import enum
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+from operator import attrgetter
 
 import msgspec
 
@@ -34,6 +35,8 @@ EXPONENT_MAX = 1_000
 UNCOUNTED_TOKENS = 50_000
 """So many tokens run whatever memory the session has left."""
 _TOKENS_BETWEEN_CHECKS = 2_000
+_SHORT_TOKENS = min(CHAIN_MAX, CONNECTOR_MAX, SET_OPERATION_MAX)
+"""So many tokens can only exceed the limit on nesting."""
 _LETTER = r"[^\x00-@\[-^`{-\x7f\s]"
 _IN_WORD = r"[^\x00-#%-/:-@\[-^`{-\x7f\s]"
 _DIGITS = r"[0-9]++(?:_[0-9]++)*"
@@ -93,6 +96,7 @@ class Token(msgspec.Struct, frozen=True, gc=False):
 
 
 _WORD, _OPERATOR = TokenKind.WORD, TokenKind.OPERATOR
+_word_of = attrgetter("word")
 _AS_WRITTEN = {"sign": TokenKind.SIGN, "integer": TokenKind.NUMBER}
 _IN_QUOTES = {"name": TokenKind.QUOTED_NAME, "string": TokenKind.STRING}
 
@@ -200,6 +204,9 @@ def _quoted(sql: str, part: Part) -> tuple[TokenKind, str]:
 
 def split_statements(tokens: Sequence[Token]) -> Iterator[list[Token]]:
     """Yield the tokens of each statement, without the semicolons.  Those within BEGIN ATOMIC … END do not end a statement."""
+    if tokens and ";" not in map(_word_of, tokens):
+        yield list(tokens)
+        return
     group: list[Token] = []
     for token in tokens:
         if token.word != ";" or _is_in_body(group):
@@ -225,6 +232,8 @@ def check_depth(tokens: Sequence[Token]) -> None:
     Raises: StatementTooComplexError (with the position of the first token over the limit).
     """
     if len(tokens) <= NESTING_MAX:
+        return
+    if len(tokens) <= _SHORT_TOKENS and sum(map(_OPENERS.__contains__, map(_word_of, tokens))) <= NESTING_MAX:
         return
     # One frame per open parenthesis: [operators in the current item, ANDs and ORs in the current condition, set operations, its level].
     frames: list[list[int]] = [[0, 0, 0, 0]]

@@ -136,7 +136,8 @@ def walk(tree: Expr, prune: Callable[[Expr], object] | None = None) -> Iterator[
     nodes = [tree]
     for node in nodes:
         yield node
-        if prune is None or not prune(node):
+        # Half of all nodes are names, which have no parts.
+        if (prune is None or not prune(node)) and not node.is_primitive:
             for part in node.args.values():
                 if isinstance(part, Expr):
                     nodes.append(part)

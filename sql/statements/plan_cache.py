@@ -12,16 +12,22 @@ import msgspec
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.queries.scope import RelationColumn
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import IndeterminateTypeError
 from dsdb.sql.functions.formats import in_formats, text_parser
-from dsdb.sql.ir.scalars import ParameterTypes
+from dsdb.sql.functions.registry import Overload
+from dsdb.sql.ir.scalars import ColumnRef, ParameterTypes
 from dsdb.sql.locks.lock_rows import Lock
 from dsdb.sql.ports.speculation import SpeculationRecord
 from dsdb.sql.resources.memory_budget import hold_items
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
 from dsdb.sql.statements.duties import Duties
+from dsdb.sql.statistics.table import TableStatistics
+from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.types.builtin.integers import SAFE_DIGITS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
 from dsdb.sql.types.sql_type import TEXT, SqlType
@@ -29,6 +35,9 @@ from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.clock import ClockWordError, read_by_clock
 from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.key_codec import KeyCodec
+from dsdb.storage.encoding.row_arrow import LayoutColumn
+from dsdb.storage.encoding.row_codec import RowCodec, RowLayout
 from dsdb.storage.python_source import Source
 
 with deferrable_imports():
@@ -42,6 +51,9 @@ _CASES = (
     (4, "type({0}) is str and '\\0' not in {0}", "{0}"),
 )
 """Parameters with a declared type, short integers and plain texts need no parser."""
+_SHARED_PARTS = (TableDescriptor, ColumnDescriptor, IndexDescriptor, TableStatistics, TableRows, RowLayout, RowCodec, KeyCodec, Overload)
+UNCOLLECTED_PARTS = (*_SHARED_PARTS, LayoutColumn, SqlType, RelationColumn, ResultColumn, ColumnRef)
+"""The garbage collector need not examine these parts of an evicted plan: they outlive it, or reference counting frees them."""
 
 
 class PlanHistory(msgspec.Struct, eq=False):

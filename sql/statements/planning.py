@@ -68,8 +68,7 @@ from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
 from dsdb.sql.resources.planning_work import plan_once, share_work
-from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.resources.usage_cache import UsageCache
+from dsdb.sql.resources.sized_cache import SizedCache, UsageCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, VALUES_MAX, run_in_thread
 from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.commands.settings import SetPlan

@@ -2,22 +2,35 @@
 
     /* job=a17 */ SELECT a /* app */ FROM t -- cart       ─▶       SELECT a FROM t
 
+A comment may name the application's trace, as sqlcommenter writes it.  Spans continue that trace, and slow statements lack the comment:
+
+    SELECT * FROM t WHERE id = $1 /*route='%2Fcart',traceparent='00-5bd66ef5095369c7b0d1f8f4bd33716a-c532cb4098ac3dd2-01'*/
+
 Invariants:
 - The bare text has the tokens of the client's text.  A comment that is not closed stays, for the parser to refuse.
 - A text that may define something only loses the comments at its ends, because the catalogue or the session stores parts of it.
+- In a text that is too long to scan, only a comment at either end names a trace.
 """
 
 import re
 from bisect import bisect_right
 from functools import lru_cache
 from operator import itemgetter
+from typing import NamedTuple
+from urllib.parse import unquote
 
 import msgspec
 
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.text.scanner import comment_spans
 
-BLANKS = " \t\r\n"
+TRACE_KEY = "traceparent"
+"""A text without this word has no such comment."""
+COMMENT_CHARS_MAX = 2_000
+
+_HEADER = re.compile(r"\b(traceparent|tracestate)\s*=\s*'([^']*)'")
+_FIRST_COMMENT = re.compile(r"\s*/\*.*?\*/", re.DOTALL)
+_BLANKS = " \t\r\n"
 _DEFINES = re.compile(r"\s*+(?:create|alter|prepare|declare|do)\b", re.IGNORECASE)
 _DEFINES_LATER = re.compile(";" + _DEFINES.pattern, re.IGNORECASE)
 
@@ -69,7 +82,7 @@ def _kept_spans(text: str) -> list[tuple[int, int]]:
     at = 0
     for comment_start, comment_end in (*comment_spans(text), (len(text), len(text))):
         piece = text[at:comment_start]
-        if words := piece.strip(BLANKS):
+        if words := piece.strip(_BLANKS):
             start = at + piece.index(words[0])
             end = start + len(words)
             # Whether a string continues on a later line depends on what stands between its parts.
@@ -82,8 +95,43 @@ def _kept_spans(text: str) -> list[tuple[int, int]]:
 
 
 def _joined(text: str, spans: list[tuple[int, int]]) -> Commented:
+    if len(spans) == 1:
+        [(start, end)] = spans
+        return Commented(text, text[start:end], ((0, start),))
     shifts, length = [], 0
     for start, end in spans:
         shifts.append((length, start - length))
         length += end - start + 1
     return Commented(text, " ".join([text[start:end] for start, end in spans]), tuple(shifts))
+
+
+# ---- Traces ----
+
+
+class TracedText(NamedTuple):
+    """A text without the comments about its trace, and the first of these."""
+
+    text: str
+    comment: str
+
+    def headers(self) -> dict[str, str]:
+        """Return `traceparent` and `tracestate`, as far as the comment has them."""
+        return {name: unquote(value) for name, value in _HEADER.findall(self.comment)}
+
+
+def split_trace(text: str) -> TracedText:
+    """Separate a text from the comments about its trace."""
+    if len(text) <= SCANNED_CHARS_MAX:
+        return _without_traces(text)
+    first, end = _FIRST_COMMENT.match(text[:COMMENT_CHARS_MAX]), text[-COMMENT_CHARS_MAX:].rstrip("; \t\r\n")
+    last = end[end.rfind("/*") :] if end.endswith("*/") else ""
+    return TracedText(text, last if TRACE_KEY in last or first is None else first[0])
+
+
+def _without_traces(text: str) -> TracedText:
+    bare, comment = text, ""
+    for start, end in reversed(comment_spans(text)):
+        if text.find(TRACE_KEY, start, end) >= 0:
+            before, comment, after = bare[:start], text[start:end], bare[end:]
+            bare = before.ljust(end) + after if after.strip("; \t\r\n") else before.rstrip(" \t\r\n")
+    return TracedText(bare, comment)

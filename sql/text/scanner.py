@@ -37,8 +37,10 @@ _IN_WORD = re.compile(or_non_ascii("A-Za-z0-9_$"))
 _DOLLAR_TAG = deferrable_pattern(rf"\$(?:{or_non_ascii('A-Za-z_')}{or_non_ascii('A-Za-z0-9_')}*+)?\$")
 _LINE_COMMENT = re.compile(r"--[^\n\r]*+")
 _COMMENT_SIGN = re.compile(r"/\*|\*/")
-_NO_COMMENT = re.compile(r"""(?:[^'"$/\-]++|"[^"]*+"|(?<![eE])'[^']*+'|\$[0-9]|-(?!-)|/(?!\*)){0,1000}""")
-"""Matches text without comments, and plain strings.  The match is short, because it holds the GIL."""
+_UP_TO_COMMENT = re.compile(
+    r"""(?:[^'"$/\-]++|"[^"]*+"|(?<![eE])'[^']*+'|\$[0-9]|-(?!-)|/(?!\*)){0,1000}(--[^\n\r]*+|/\*(?:[^*/]++|/(?!\*)){0,1000}\*/)?"""
+)
+"""Matches words, names and plain strings, and then a simple comment.  The match is short, because it holds the GIL."""
 _SPACE = re.compile(r"\s*+")
 _PLAIN_BODY = re.compile(r"[^']*+(?:''[^']*+)*")
 _ESCAPE_BODY = re.compile(r"[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*", re.DOTALL)
@@ -122,11 +124,16 @@ def comment_spans(text: str) -> list[tuple[int, int]]:
     """Return the start and the end of each closed comment.  This is faster than `parts_of`, because it makes no parts of plain strings."""
     spans: list[tuple[int, int]] = []
     at, last = 0, max(text.rfind("/*"), text.rfind("--"))
-    while at <= last and (at := _end_of(_NO_COMMENT, text, at)) <= last:
-        part = _part_opened(text, at, 0) if _OPENING.match(text, at) else None
-        if part is not None and part.kind is Kind.COMMENT and not part.reopening:
-            spans.append((at, part.end))
-        at = at + 1 if part is None else part.end
+    while at <= last and (found := _UP_TO_COMMENT.match(text, at)):
+        at = found.end()
+        if found[1]:
+            spans.append(found.span(1))
+        elif _OPENING.match(text, at) and (part := _part_opened(text, at, 0)):
+            if part.kind is Kind.COMMENT and not part.reopening:
+                spans.append((at, part.end))
+            at = part.end
+        else:
+            at += 1
     return spans
 
 

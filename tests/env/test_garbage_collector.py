@@ -28,6 +28,7 @@ from dsdb.sql.resources import sized_cache
 def check(*_, **__):
     assert start.COLLECTOR.note_evicted in sized_cache.eviction_listeners
     assert start.COLLECTOR.note_dropped in sized_cache.drop_listeners
+    assert start.COLLECTOR.skipped_classes
     os._exit(42)
 
 start._announce = check

@@ -24,7 +24,7 @@ from dsdb.node.node_config import NodeConfig
 from dsdb.session import spans
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements import planning
-from dsdb.sql.text.trace_comments import split_trace
+from dsdb.sql.text.comments import split_trace
 from dsdb.timeline import PARTS, Times
 
 TRACE = "5bd66ef5095369c7b0d1f8f4bd33716a"

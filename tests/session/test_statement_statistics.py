@@ -1,5 +1,7 @@
 """The forms of statements, under which `system.statement_statistics` counts them."""
 
+import random
+
 import pytest
 import trio
 
@@ -62,3 +64,11 @@ def test_the_example_is_the_slowest_whole_run_that_has_a_plan() -> None:
         assert example_after("ALTER ROLE ann PASSWORD 'x'", 1) == example_after("SELECT 1; SELECT 2", 1) == (None, None)
 
     trio.run(main)
+
+
+def test_a_form_is_the_same_whether_or_not_its_text_needs_a_mask() -> None:
+    pieces = ('"t1"', '"a 1"', '"it\'s"', '"', "'x'", "'", "E", "U&", "$1", "$", "7", "1.5", "a1", ", ", " ", "\n", "-", "/", "&", ".")
+    chance = random.Random(1)
+    for _ in range(3_000):
+        text = "".join(chance.choices(pieces, k=chance.randint(1, 6)))
+        assert form_of(text) == form_of(f"/**/{text}"), text

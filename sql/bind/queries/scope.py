@@ -359,6 +359,8 @@ class QueryScope:
         """Aggregates of this query that stand in its sub-queries, by the DuckDB name that replaces them there (`outer_aggregates`)."""
         self.clause_without_aggregates: str | None = "FROM"
         """The clause that is being bound, or None if it allows aggregates."""
+        self._column_names: dict[int, tuple[Sequence[RelationColumn], list[str | None]]] = {}
+        """By the id of a tuple of columns: these, and the name of each that is not hidden."""
 
     @cached_property
     def duckdb_names(self) -> set[str]:
@@ -446,16 +448,24 @@ class QueryScope:
         """Return whether this query, not an outer one, has a column of that name."""
         return any(column.name == name and not column.hidden for column in self.visible)
 
+    def _named_among(self, columns: Sequence[RelationColumn], name: str, position: int | None) -> RelationColumn | None:
+        """Return the only column of a name.  ORMs name each column of wide tables, so this must not loop over them in Python."""
+        if (known := self._column_names.get(id(columns))) is None:
+            known = self._column_names[id(columns)] = columns, [None if each.hidden else each.name for each in columns]
+        if (count := known[1].count(name)) > 1:
+            raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
+        return columns[known[1].index(name)] if count else None
+
     def _find(self, parts: tuple[str, ...], position: int | None) -> RelationColumn | None:
         *qualifiers, name = parts
         if not qualifiers:
-            return _only([column for column in self.visible if column.name == name and not column.hidden], name, position)
+            return self._named_among(self.visible, name, position)
         relations = [relation for relation in self.relations if relation.alias == qualifiers[-1] and relation.is_named(qualifiers)]
         if len(relations) > 1:
             raise AmbiguousAliasError(f'table reference "{qualifiers[-1]}" is ambiguous', position=position)
         if not relations:
             return None
-        found = _only([column for column in relations[0].columns if column.name == name and not column.hidden], name, position)
+        found = self._named_among(relations[0].columns, name, position)
         if found is None and relations[0].is_scalar and name == relations[0].alias:
             return relations[0].columns[0]  # the column's name in released versions
         if found is None:
@@ -497,9 +507,3 @@ def check_aliases(relations: Iterable[Relation]) -> None:
         if relation.alias and other is not None and (not relation.qualifier or relation.qualifier == other.qualifier):
             raise DuplicateAliasError(f'table name "{relation.alias}" specified more than once')
         seen[relation.alias] = relation
-
-
-def _only(found: list[RelationColumn], name: str, position: int | None) -> RelationColumn | None:
-    if len(found) > 1:
-        raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
-    return found[0] if found else None

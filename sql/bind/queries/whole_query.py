@@ -8,6 +8,7 @@ Invariants:
 import itertools
 from collections.abc import Mapping
 from dataclasses import replace
+from operator import attrgetter
 
 import msgspec
 
@@ -30,7 +31,7 @@ from dsdb.sql.functions import Volatility
 from dsdb.sql.functions.sessions.effects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.ir.properties import with_reducing_nodes
 from dsdb.sql.ir.relational import Modify, Query, Select
-from dsdb.sql.ir.rewriting import column_names, find_relations, nodes_in, with_children
+from dsdb.sql.ir.rewriting import column_names, nodes_in, relations_in, with_children
 from dsdb.sql.ir.scalars import Call, Scalar, constant
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT
@@ -161,22 +162,26 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
     )
 
 
+_precision_of = attrgetter("type.precision")
+
+
 def _effects(state: QueryState, bound: BoundQuery) -> Effects:
     scalars = [*(state.computed or ()), *(each for source in state.sources for each in source.scalars())]
     nodes = with_reducing_nodes([*nodes_in(bound.tree), *(node for scalar in scalars for node in nodes_in(scalar))])
     calls = [node.overload for node in nodes if isinstance(node, Call)]
     built_in = [large_objects.ROUTINE] * any(call.name in LARGE_OBJECT_FUNCTIONS for call in calls)
+    relations = relations_in(bound.tree)
     return Effects(
         reads=tuple([source.table for source in state.sources]),
-        writes=bool(find_relations(bound.tree, Modify)),
-        locks=any(select.locks for select in find_relations(bound.tree, Select)),
+        writes=Modify in map(type, relations),
+        locks=any(each.locks for each in relations if isinstance(each, Select)),
         calls=frozenset(call.name for call in calls),
         calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
         has_volatile=Volatility.VOLATILE in [call.volatility for call in calls],
         routines=(*[node.routine for node in nodes if isinstance(node, Call) and node.routine is not None], *built_in),
         has_routines=bool(state.context.called or built_in),
         has_domains=True in [node.is_checked for node in nodes],
-        has_capped_numerics=any(node.type.precision for node in nodes) and any(may_overflow(node) for node in nodes if node.operands),
+        has_capped_numerics=any(map(_precision_of, nodes)) and any(may_overflow(node) for node in nodes if node.operands),
     )
 
 

@@ -19,7 +19,7 @@ from dsdb.sql.errors import DatatypeMismatchError, UndefinedColumnError, Undefin
 from dsdb.sql.functions.formats import in_iso_style, text_parser
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.ir.scalars import Constant, Scalar, column, constant, decimal_type, integer_type
-from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
+from dsdb.sql.parse.dialect.nodes import IS_NATIONAL, names_of_column
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.integers import XID
@@ -39,9 +39,8 @@ def _bind_column(node: exp.Expr, binder: Binder) -> Scalar:
     assert isinstance(node, exp.Column)
     if VARIABLE.is_on(node) and (variable := bind_variable(node, binder)) is not None:
         return variable
-    parts = tuple([part.name for part in node.parts])
-    position = position_of(node)
-    if isinstance(node.this, exp.Star):
+    parts, position = names_of_column(node), position_of(node)
+    if isinstance(node.args["this"], exp.Star):
         if (row := whole_row(parts[:-1], binder, position)) is None:
             raise UndefinedTableError(f'missing FROM-clause entry for table "{parts[-2]}"', position=position)
         return row

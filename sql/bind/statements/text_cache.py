@@ -19,8 +19,7 @@ from dsdb.sql.bind.literal_parameters import literal_nodes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
-from dsdb.sql.resources.sized_cache import DropNotice
-from dsdb.sql.resources.usage_cache import UsageCache
+from dsdb.sql.resources.sized_cache import DropNotice, UsageCache
 from dsdb.sql.text.comments import Commented
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, offsets_of, scan
 from dsdb.sqlglot_copy import exp

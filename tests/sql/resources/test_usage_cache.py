@@ -3,7 +3,7 @@
 import random
 from collections.abc import Iterable
 
-from dsdb.sql.resources.usage_cache import UsageCache
+from dsdb.sql.resources.sized_cache import UsageCache
 
 
 def misses(cache: UsageCache[object], keys: Iterable[object]) -> int:

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 import dsdb
+from dsdb.env.frozen_objects import thaw_parts
 from dsdb.env.poller import install_poller
 from dsdb.sql.bind.statements import text_cache
 from dsdb.sql.errors import SqlError
@@ -16,6 +17,7 @@ from dsdb.sql.execute.plans import query_plan
 from dsdb.sql.parse.tokenizer import tokenize
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements import planning
+from dsdb.sql.statements.plan_cache import UNCOLLECTED_PARTS
 from dsdb.sql.text.comments import split_comments
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from tests.sql.statements.test_shared_plans import with_table
@@ -176,3 +178,21 @@ def test_statements_that_run_once_evict_no_frequent_plan(work: Counter[str], mon
 
     trio.run(main)
     assert not work
+
+
+def test_the_work_of_evicting_a_plan_does_not_grow_with_its_table(monkeypatch: pytest.MonkeyPatch) -> None:
+    plans, make_plan = [], planning.make_plan
+    monkeypatch.setattr(planning, "make_plan", lambda *given, **named: plans.append(make_plan(*given, **named)) or plans[-1])
+
+    async def main() -> list[int]:
+        database, session = await with_table()
+        thawed = []
+        for width in (10, 200):
+            await database.run(session, f"CREATE TABLE t{width} (id int PRIMARY KEY, {', '.join(f'c{at} text' for at in range(width))})")
+            await database.run(session, f"SELECT c1 FROM t{width} WHERE id = 1")
+            thawed.append(thaw_parts(plans[-1], 3_000, UNCOLLECTED_PARTS))
+        database.close()
+        return thawed
+
+    narrow, wide = trio.run(main)
+    assert wide < 1.2 * narrow < 250, (narrow, wide)
