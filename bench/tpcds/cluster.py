@@ -141,9 +141,15 @@ class Cluster(ExitStack):
             (self._directory / f"{table}.loaded").touch()
             click.echo(f"  loaded {rows:,} rows of {table} in {time.monotonic() - begun:.1f} s", err=True)
         for table in keys if 1 < len(self.nodes) < REPLICAS else ():
-            self.run(f"ALTER TABLE {table} SCATTER")  # a range with one replica does not move by itself
+            self._scatter(table)  # a range with one replica does not move by itself
         if missing or len(self.nodes) > 1:
             self._wait_settled(LOADED_STILL_S if missing and len(self.nodes) > 1 else RESTARTED_STILL_S)
+
+    def _scatter(self, table: str) -> None:
+        """Spread a table.  Each statement only begins the next moves."""
+        until = time.monotonic() + SETTLE_S_MAX
+        while any(map(int, self.run(f"ALTER TABLE {table} SCATTER")[0])) and time.monotonic() < until:
+            time.sleep(0.2)
 
     def _ranges(self) -> list[tuple[list[str], int | None]]:
         found = self.run("SELECT replicas, leaseholder FROM system.ranges ORDER BY range_id")

@@ -425,7 +425,8 @@ class Coordinator:
         context = PlanContext(view, tuple(self._underway.values()), self._settings)
         left = scatter(context, chosen)
         self._begin(context.moves)
-        return len(context.moves), len(left), why_scatter_waits(view, left, self._move_statuses(), collector.reliable_in_s)
+        reason = why_scatter_waits(view, left, self._move_statuses(), collector.reliable_in_s, collector.newcomer_for_s)
+        return len(context.moves), len(left), reason
 
     def range_notes(self) -> dict[int, RangeNote]:
         """Return notes on the ranges that are in a group or in use; none if this node does not coordinate."""

@@ -176,9 +176,13 @@ class PlanContext:
 
     def is_safe(self, range_view: RangeView, *, add: Sequence[StoreView] = (), remove: Sequence[StoreId] = ()) -> bool:
         """Say whether `safety` allows a change of replicas."""
+        return self.refusal(range_view, add=add, remove=remove) is None
+
+    def refusal(self, range_view: RangeView, *, add: Sequence[StoreView] = (), remove: Sequence[StoreId] = ()) -> str | None:
+        """Say why `safety` refuses a change of replicas; None if it allows the change."""
         placement = self.view.placements.of(range_view.desc)
         factor = self.facts(placement).factor_anywhere
-        return refusal_of_change(self.view.stores, range_view.desc, placement, factor, add=add, remove=remove) is None
+        return refusal_of_change(self.view.stores, range_view.desc, placement, factor, add=add, remove=remove)
 
     def may_lead(self, range_view: RangeView, store_id: StoreId) -> bool:
         """Say whether a store takes leases, is not behind, and meets the range's lease preference at least as well as its leaseholder."""

@@ -26,6 +26,9 @@ from dsdb.coordinator.view import NodeState, StoreState, StoreView, voters_of
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, StoreId
 
+DEPENDS_ON_NEWCOMERS = "the range would depend on newcomers"
+"""A refusal that ends by itself."""
+
 
 def refusal_of_change(
     stores: Mapping[StoreId, StoreView],
@@ -80,7 +83,7 @@ def _refusal_of_exchange(
     if desc.range_id == SYSTEM_RANGE and any(store.is_newcomer for store in add):
         return "the system range does not go to newcomers"
     if sum(not store.is_newcomer for store in after) < _quorum(len(after)):
-        return "the range would depend on newcomers"
+        return DEPENDS_ON_NEWCOMERS
     return None
 
 

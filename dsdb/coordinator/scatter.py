@@ -3,6 +3,7 @@
 Invariants:
 - Each move takes from the store with most of the chosen ranges and makes none as full as that, so repeated scattering comes to an end.
 - A range waits while it moves or needs repair, and while its new store is receiving another replica or has only just joined.
+- A range that would depend on newcomers waits too, and its lease moves meanwhile.
 - A range in a group takes the group along.
 - Moves respect placements and never bring replicas closer together.
 """
@@ -10,6 +11,7 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.coordinator.plan_context import PlanContext, overlap_of
+from dsdb.coordinator.safety import DEPENDS_ON_NEWCOMERS
 from dsdb.coordinator.view import RangeView, StoreView, is_joint, voters_of
 from dsdb.kv.ids import RangeId, StoreId
 
@@ -36,17 +38,21 @@ def scatter(context: PlanContext, range_ids: Sequence[RangeId]) -> dict[RangeId,
         is_moving = any(member.desc.range_id in context.busy for member in view.group_of(range_view.desc.range_id))
         if not is_settled or is_moving or range_view.desc.range_id in view.faulty:
             left[range_view.desc.range_id] = None
-        elif (taker := _move_replica(context, range_view, replicas)) is None:
+            continue
+        newcomers: list[StoreView] = []
+        if (taker := _move_replica(context, range_view, replicas, newcomers)) is None:
             _move_lease(context, range_view, leases)
-        elif range_view.desc.range_id not in context.busy:
+            taker = next(iter(newcomers), None)
+        if taker is not None and range_view.desc.range_id not in context.busy:
             left[range_view.desc.range_id] = taker
     return left
 
 
-def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[StoreId, int]) -> StoreView | None:
+def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[StoreId, int], newcomers: list[StoreView]) -> StoreView | None:
     """Plan to move a replica from the store with most of the chosen ranges to the one with fewest.
 
-    Returns the store to which the range should move, even if the move must wait; None if it should stay.
+    Returns the store to which the range should move, even if the move must wait; None if it should stay.  Appends to `newcomers` the
+    stores that were passed over only because the range would depend on newcomers.
     """
     view = context.view
     members = voters_of(range_view.desc)
@@ -66,7 +72,9 @@ def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[Stor
                 continue
             if overlap_of([*kept, taker]) > overlap_of([*kept, stores[source]]):
                 continue
-            if taker.is_reliable and not context.is_safe(range_view, add=(taker,), remove=(source,)):
+            if taker.is_reliable and (refusal := context.refusal(range_view, add=(taker,), remove=(source,))):
+                if refusal == DEPENDS_ON_NEWCOMERS:
+                    newcomers += [store for store in [taker, *kept] if store.is_newcomer]
                 continue
             if taker.is_reliable and context.has_room and taker.store_id not in context.receiving:
                 context.change(range_view, REASON, add=[taker], remove=[source])

@@ -234,7 +234,11 @@ def _exchange_delay(
 
 
 def why_scatter_waits(
-    view: ClusterView, left: Mapping[RangeId, StoreView | None], moves: MoveStatuses, reliable_in_s: Callable[[StoreId], float]
+    view: ClusterView,
+    left: Mapping[RangeId, StoreView | None],
+    moves: MoveStatuses,
+    reliable_in_s: Callable[[StoreId], float],
+    newcomer_for_s: Callable[[StoreId], float],
 ) -> str:
     """Say what delays the ranges that `scatter` has left.  Failures come first, because an operator may have to act."""
     reasons = []
@@ -246,6 +250,9 @@ def why_scatter_waits(
             reasons.append((3, moves.underway[range_id]))
         elif taker is not None and not taker.is_reliable:
             reasons.append((2, _hindrances([taker], reliable_in_s)))
+        elif taker is not None and taker.is_newcomer and not moves.underway:
+            seconds = max(math.ceil(newcomer_for_s(taker.store_id)), 1)
+            reasons.append((2, f"node {taker.node_id} started lately, and range {range_id} may depend on it in about {seconds} s"))
         elif taker is not None:
             reasons.append((4, f"range {range_id} goes to node {taker.node_id} when other moves have ended"))
         elif unhealthy:

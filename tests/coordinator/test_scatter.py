@@ -151,7 +151,7 @@ def test_a_move_in_progress_counts_once_at_its_target() -> None:
 def test_scattering_says_what_it_waits_for() -> None:
     def reason(view: ClusterView) -> str:
         context = PlanContext(view, (), Settings())
-        return why_scatter_waits(view, scatter(context, list(view.ranges)), MoveStatuses(), lambda _: 41.5)
+        return why_scatter_waits(view, scatter(context, list(view.ranges)), MoveStatuses(), lambda _: 41.5, lambda _: 500)
 
     assert reason(cluster(3, 1)) == ""
     view = cluster(4, 4)
@@ -163,3 +163,19 @@ def test_scattering_says_what_it_waits_for() -> None:
     assert reason(view) == "range 3 needs repair first: node 3 does not answer"
     view.put_store(StoreView(store_id=StoreId(2), node_id=NodeId(2), state=StoreState.SUSPECT, is_full=True))
     assert reason(view) == "range 3 has no quorum: the disk of node 2 is full; node 3 does not answer"
+
+
+def test_ranges_that_would_depend_on_a_newcomer_wait_for_it() -> None:
+    view = cluster(2, 0)
+    for number in range(2, 6):
+        view.put_range(range_on(number, [1], leaseholder=1))
+    view.put_store(StoreView(store_id=StoreId(2), node_id=NodeId(2), is_newcomer=True))
+    context = PlanContext(view, (), Settings())
+    left = scatter(context, list(view.ranges))
+    assert (context.moves, len(left)) == ([], 4)
+    reason = why_scatter_waits(view, left, MoveStatuses(), lambda _: 0, lambda _: 500)
+    assert reason == "node 2 started lately, and range 2 may depend on it in about 500 s"
+    view.put_store(StoreView(store_id=StoreId(2), node_id=NodeId(2)))
+    context = PlanContext(view, (), Settings())
+    scatter(context, list(view.ranges))
+    assert len(context.moves) == 1

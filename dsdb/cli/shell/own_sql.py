@@ -145,7 +145,8 @@ OWN_STATEMENTS = {
     "RESUME SCHEDULE": Entry("RESUME SCHEDULE [IF EXISTS] name", "Let a paused schedule make backups again."),
     "SCATTER": Entry(
         "ALTER { TABLE table | RANGE number } SCATTER",
-        "Spread replicas and leases evenly over the nodes.",
+        "Begin the next moves that spread replicas and leases evenly over the nodes. The result counts the moves begun and the ranges that "
+        "still wait, and a notice says why they wait. `dsdb range scatter` repeats the statement until both are 0.",
         "operations/ranges.md",
     ),
     "SET CLUSTER SETTING": Entry(
