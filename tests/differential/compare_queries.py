@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import random
+import re
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -22,11 +23,14 @@ from tests.differential.queries import Queries, Query
 from tests.differential.tables import KEYS, ROWS, TABLES, statements
 
 DATA_SEED = 1
-REFUSED = "0A000"
+REFUSED, OVERFLOW = "0A000", "22003"
+_ROUNDS_A_DOUBLE = re.compile(r"function (round|trunc)\(double precision, integer\) does not exist")
+"""dsdb has these functions, as released (docs/sql/types.md)."""
+_SPREAD = re.compile(r"\b(stddev|variance|var_pop)\(")
 
 
 class Differences:
-    """Runs queries on both databases, and collects differences.  counts: same, refused, different.
+    """Runs queries on both databases, and collects differences.  counts: same, refused, extension, different.
 
     is_sample: a query runs by one executor, which its text determines, instead of both.
     """
@@ -45,8 +49,18 @@ class Differences:
             ours = self.ours.run(query.over())
             if ours.sqlstate == REFUSED and theirs.sqlstate != REFUSED:
                 self.counts["refused"] += 1
+            elif _ROUNDS_A_DOUBLE.search(theirs.message) and not ours.sqlstate:
+                self.counts["extension"] += 1
             else:
-                self._keep(difference(theirs, ours, query.order, is_quotient=True), query.over(), f"{label} {executor}")
+                why = difference(theirs, ours, query.order, is_quotient=True)
+                self._keep("" if why and self._has_exact_spreads(query, ours) else why, query.over(), f"{label} {executor}")
+
+    def _has_exact_spreads(self, query: Query, ours: Outcome) -> bool:
+        """Tell whether an outcome is PostgreSQL's with exact variances.  Its sums of floats leave an error where all values are equal."""
+        exact = _with_exact_spreads(query.over())
+        if ours.sqlstate or exact == query.over():
+            return False
+        return not difference(self.postgres.run(exact), ours, query.order, is_quotient=True)
 
     def split_and_whole(self, query: Query, label: str = "") -> None:
         """Compare tables of one range with split ones."""
@@ -54,10 +68,10 @@ class Differences:
             whole, split = (query.comparable(self.ours.run(query.over(suffix))) for suffix in ("", "_split"))
             self._keep(difference(whole, split, query.order), query.over("_split"), f"{label} {executor} split")
 
-    def two_texts(self, first: str, second: str, label: str = "") -> None:
-        """Compare a text by rows with an equivalent one by DuckDB."""
+    def two_texts(self, first: str, second: str, label: str = "", *, executors: Sequence[str] = EXECUTORS) -> None:
+        """Compare a text by rows with an equivalent one by DuckDB, or by other executors."""
         outcomes: list[Outcome] = []
-        for executor, text in zip(EXECUTORS, (first, second)):
+        for executor, text in zip(executors, (first, second)):
             self.ours.use(executor)
             outcomes.append(self.ours.run(text))
         if any(outcome.sqlstate == REFUSED for outcome in outcomes):
@@ -78,6 +92,16 @@ class Differences:
             self.found.append(f"{label}: {sql}\n    {why}")
 
 
+def _with_exact_spreads(text: str) -> str:
+    """Let a query compute its variances in numerics."""
+    for call in reversed(list(_SPREAD.finditer(text))):
+        depth, end = 1, call.end()
+        while depth:
+            depth, end = depth + {"(": 1, ")": -1}.get(text[end], 0), end + 1
+        text = f"{text[: call.end()]}({text[call.end() : end]}::numeric)::float8{text[end:]}"
+    return text
+
+
 @contextlib.contextmanager
 def run_databases() -> Iterator[Differences]:
     """Run both databases, with filled tables.  Raises NoPostgresError."""
@@ -89,8 +113,11 @@ def run_databases() -> Iterator[Differences]:
         yield Differences(postgres, ours)
 
 
-def point_queries(seed: int) -> tuple[str, str]:
-    """Return a query with conditions on the whole primary key, and an equivalent one that does not use the key."""
+def point_queries(seed: int) -> tuple[str, str, str]:
+    """Return a query with conditions on the whole primary key, an equivalent one that does not use the key, and one of its other condition.
+
+    The last evaluates that condition for all rows.
+    """
     rng = random.Random(seed)
     table = rng.choice(list(TABLES))
     columns = Expressions.columns_of("p", table)
@@ -108,7 +135,7 @@ def point_queries(seed: int) -> tuple[str, str]:
         if rng.random() < 0.5:
             pinned, loose = f"p.i = {first}", f"p.i + 0 = {first}"
     head = f"SELECT {items} FROM {table} AS p WHERE"
-    return f"{head} {pinned}{also}", f"{head} {loose}{also}"
+    return f"{head} {pinned}{also}", f"{head} {loose}{also}", f"SELECT true{also} FROM {table} AS p"
 
 
 def compare_generated(differences: Differences, seed: int) -> None:
@@ -117,8 +144,10 @@ def compare_generated(differences: Differences, seed: int) -> None:
     label = f"seed {seed}"
     differences.with_postgres(query, label)
     differences.split_and_whole(query, label)
-    pinned, loose = point_queries(seed)
-    differences.two_texts(pinned, loose, label)
+    pinned, loose, of_all_rows = point_queries(seed)
+    # SQL leaves open which condition a scan tests first.  Unless DuckDB is forced, the row executor decides after its overflow.
+    may_overflow = differences.postgres.run(of_all_rows).sqlstate == OVERFLOW
+    differences.two_texts(pinned, loose, label, executors=("rows", "auto") if may_overflow else EXECUTORS)
     differences.with_postgres(Query(pinned), label)
 
 
