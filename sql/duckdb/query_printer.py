@@ -34,6 +34,7 @@ from dsdb.sql.ir.relational import (
     Join,
     JoinSide,
     Modify,
+    NearestRows,
     ParameterTable,
     Query,
     Select,
@@ -114,7 +115,8 @@ class QueryPrinter(NamedTuple):
     def _join(self, join: Join) -> str:
         if join.on is None and join.side is JoinSide.INNER:
             return f"CROSS JOIN {self._item(join.item)}"
-        return f"{join.side.value} JOIN {self._item(join.item)} ON {'TRUE' if join.on is None else self.condition(join.on)}".lstrip()
+        kind = " ".join(filter(None, ["ASOF" * isinstance(join.item, NearestRows), join.side.value, "JOIN"]))
+        return f"{kind} {self._item(join.item)} ON {'TRUE' if join.on is None else self.condition(join.on)}"
 
     def _item(self, item: Item) -> str:
         assert not isinstance(item, Modify), "only the row executor writes rows"

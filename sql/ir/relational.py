@@ -388,6 +388,10 @@ class Derived(_NamedQuery):
         return self.query.columns
 
 
+class NearestRows(Derived):
+    """A query in FROM of which a join takes only the match that is nearest to its bound (`dsdb.sql.duckdb.as_of_joins`)."""
+
+
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Expansion(Block):
     """Repeats each row of its FROM for the values of its outputs, which call set-returning functions (`queries.expansion`).

@@ -12,6 +12,7 @@ import pytest
 
 from tests.differential.compare_queries import Differences, compare_generated, run_databases
 from tests.differential.edges import STATEMENTS, constant_queries, row_queries
+from tests.differential.laterals import AS_OF, OTHERS
 from tests.differential.pitfalls import KINDS, compare_kind, compare_threaded, make_tables
 from tests.differential.postgres import NoPostgresError
 from tests.differential.queries import Query
@@ -86,6 +87,30 @@ def test_a_comparison_guards_the_later_conjuncts(databases: Differences, text: s
     differences = Differences(databases.postgres, databases.ours)
     differences.with_postgres(Query(text))
     assert differences.counts == {"same": 2}, differences.found
+
+
+@pytest.mark.parametrize(("text", "is_as_of"), [*[(each, True) for each in AS_OF], *[(each, False) for each in OTHERS]])
+def test_laterals_return_the_same(databases: Differences, text: str, is_as_of: bool) -> None:
+    differences = Differences(databases.postgres, databases.ours)
+    differences.with_postgres(Query(text))
+    assert ("ASOF" in str(databases.ours.run(f"EXPLAIN {Query(text).over()}").rows)) == is_as_of
+    databases.ours.run("SET distribute = always")
+    differences.split_and_whole(Query(text))
+    databases.ours.run("RESET distribute")
+    assert differences.counts == {"same": 4}, differences.found
+
+
+@pytest.mark.parametrize("seed", [703153983, 703154241, 703154605], ids=["order of conditions", "constant spread", "rounded double"])
+def test_what_is_open_or_released_is_no_difference(databases: Differences, seed: int) -> None:
+    differences = Differences(databases.postgres, databases.ours)
+    compare_generated(differences, seed)
+    assert not differences.found
+
+
+def test_a_wrong_spread_is_still_a_difference(databases: Differences) -> None:
+    differences = Differences(databases.postgres, databases.ours)
+    differences.with_postgres(Query("SELECT stddev(length(version()) * id::float8) FROM blobs"))
+    assert differences.counts == {"different": 2}
 
 
 def test_generated_choices_do_not_mix_varchar_and_text(databases: Differences) -> None:

@@ -102,6 +102,8 @@ _SETTINGS: tuple[tuple[str, bool | str], ...] = (
     # It loses rows of a LEFT JOIN that is filtered by its own condition (DuckDB 2.0.0):
     # LEFT JOIN … ON a.id = b.id AND b.id IS NULL WHERE b.id IS NULL.
     ("disabled_optimizers", "outer_join_simplification"),
+    # DuckDB does not know the sizes of its inputs, and would compare all pairs of an ASOF join whose left side it takes for small.
+    ("asof_loop_join_threshold", "0"),
     # UUIDs in results keep their type (`arrow.uuid`).
     ("arrow_lossless_conversion", True),
     # Isolation.  External access must be disabled after the spill directory is set; the configuration is locked last.

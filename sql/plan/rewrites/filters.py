@@ -39,8 +39,19 @@ from dsdb.sql.ir.relational import (
     SubQuery,
     TableInput,
 )
-from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, relations_in, rewritten, with_columns, with_names, written_order
+from dsdb.sql.ir.rewriting import (
+    column_names,
+    columns_in,
+    has_query,
+    relations_in,
+    rewritten,
+    with_columns,
+    with_names,
+    with_own_scalars,
+    written_order,
+)
 from dsdb.sql.ir.scalars import (
+    AggregateCall,
     ColumnRef,
     Comparator,
     Comparison,
@@ -138,19 +149,30 @@ def _pinned_values(select: Select, context: Context, *, by_outer_rows: bool = Fa
 
 
 def drop_pinned_keys(node: Relational, context: Context) -> Relational:
-    """Remove the keys of a join's ORDER BY that have one value in all rows.  The table of the next key may then give the order.
+    """Remove the keys of ORDER BY and PARTITION BY that have one value in all rows.  An index of the next key may then give the order.
 
-    FROM a JOIN b ON … WHERE a.id = $1 ORDER BY a.id, b.id     ─▶   … ORDER BY b.id
+    FROM a JOIN b ON … WHERE a.id = $1 ORDER BY a.id, b.id                  ─▶   … ORDER BY b.id
+    SELECT rank() OVER (PARTITION BY k ORDER BY id) … WHERE k = 1 LIMIT 5   ─▶   … OVER (ORDER BY id) …
     """
-    if not isinstance(node, Select) or len(node.order) < 2 or node.distinct_on or node.group:
+    if not isinstance(node, Select) or node.distinct_on or node.group or any(join.side.extends_left for join in node.joins):
         return node
-    values = {} if any(join.side.extends_left for join in node.joins) else _pinned_values(node, context, by_outer_rows=True)
+    # Without a LIMIT, the conditions of a join may still pass the window through its PARTITION BY.
+    has_windows = node.limit is not None and bool(window_calls(*node.results))
+    if len(node.order) < 2 and not has_windows:
+        return node
+    values = _pinned_values(node, context, by_outer_rows=True)
 
     def is_pinned(key: Scalar) -> bool:
         return isinstance(key, ColumnRef) and key.name in values and have_one_equality(key.type, values[key.name].type)
 
+    def unpinned(part: Scalar) -> Scalar | None:
+        if not isinstance(part, AggregateCall) or part.over is None or not any(map(is_pinned, part.over.partition)):
+            return part if isinstance(part, SubQuery) else None
+        return part.with_over(part.over._replace(partition=tuple([key for key in part.over.partition if not is_pinned(key)])))
+
     kept = tuple([each for each, written in zip(node.order, written_order(node)) if not is_pinned(written.value)])
-    return replace(node, order=kept) if 0 < len(kept) < len(node.order) else node
+    select = replace(node, order=kept) if len(kept) < len(node.order) and (kept or has_windows) else node
+    return with_own_scalars(select, lambda value: rewritten(value, unpinned)) if has_windows else select
 
 
 def imply_in_sub_queries(node: Relational, context: Context) -> Relational:

@@ -19,7 +19,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import find_relations, relations_in, with_children
-from dsdb.sql.ir.scalars import MIRRORED, ColumnRef, Comparison, Constant, Parameter
+from dsdb.sql.ir.scalars import MIRRORED, AggregateCall, ColumnRef, Comparison, Constant, Parameter
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.rewrites.conditions import (
     derive_from_disjunctions,
@@ -49,14 +49,16 @@ from dsdb.sql.plan.rewrites.unused import (
     remove_unused_clauses,
     remove_unused_columns,
     remove_unused_joins,
+    remove_unused_orders,
 )
 from dsdb.sql.types.sql_type import BOOL
 
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
 """Returns a node that gives the same rows; the node itself if it has nothing to change."""
 
-_WITH, _SUB_QUERIES, _DERIVED, _JOINS, _CLAUSES, _FILTERS = (1 << at for at in range(6))
-"""What a node may have: WITH; sub-queries; a query or VALUES in FROM; joins; WHERE or HAVING; a table with filters that are not plain."""
+_WITH, _SUB_QUERIES, _DERIVED, _JOINS, _CLAUSES, _FILTERS, _WINDOWS = (1 << at for at in range(7))
+"""What a node may have: WITH; sub-queries; a query or VALUES in FROM; joins; WHERE or HAVING; a table with filters that are not plain;
+windows and a LIMIT."""
 _CONDITIONS = _JOINS | _CLAUSES | _FILTERS
 
 RULES: Sequence[tuple[Rule, int]] = (
@@ -66,6 +68,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     (inline_values, _SUB_QUERIES),
     (unpack_arrays, _SUB_QUERIES),
     (join_compared_rows, _SUB_QUERIES),
+    (remove_unused_orders, _DERIVED),
     (merge_sub_queries, _DERIVED),
     # Before the normal form, which the remaining branch of a CASE then gets too.
     (fold_known_values, _CONDITIONS),
@@ -78,7 +81,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     (make_joins_inner, _JOINS),
     (derive_from_disjunctions, _CLAUSES),
     (imply_equalities, _JOINS),
-    (drop_pinned_keys, _JOINS),
+    (drop_pinned_keys, _JOINS | _WINDOWS),
     (push_filters, _JOINS | _CLAUSES),
     (remove_unused_clauses, _SUB_QUERIES),
     (compare_with_extremes, _SUB_QUERIES),
@@ -149,6 +152,8 @@ def _features(node: Relational, sources: Mapping[str, BaseSource]) -> int:
     if isinstance(node, Block):
         found |= _JOINS * bool(node.joins) | _CLAUSES * bool(isinstance(node, Select) and (node.where or node.having))
         found |= _DERIVED * (not {Derived, ValuesList}.isdisjoint(map(type, node.items)))
+        if isinstance(node, Select) and node.limit and AggregateCall in map(type, node.scalar_nodes) and not node.group:
+            found |= _WINDOWS
         table = node.first or node
     if not isinstance(table, TableInput):
         return found

@@ -8,7 +8,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import group_aggregates, has_effects, has_volatile, is_grouped
+from dsdb.sql.ir.properties import group_aggregates, has_effects, has_volatile, is_grouped, is_harmless, window_calls
 from dsdb.sql.ir.relational import (
     Compound,
     Derived,
@@ -26,7 +26,7 @@ from dsdb.sql.ir.relational import (
     filler,
     sub_query,
 )
-from dsdb.sql.ir.rewriting import column_names, columns_in, rewritten, with_own_scalars
+from dsdb.sql.ir.rewriting import column_names, columns_in, rewritten, with_columns, with_own_scalars, written_order
 from dsdb.sql.ir.scalars import (
     MIRRORED,
     AggregateCall,
@@ -239,6 +239,56 @@ def _unique_keys(item: Item, context: Context) -> list[set[str | None]]:
         outputs = {column_of(value): name for name, value in query.outputs}
         return [{outputs.get(key.name) if isinstance(key, ColumnRef) else None for key in query.group}]
     return []
+
+
+def remove_unused_orders(node: Relational, context: Context) -> Relational:
+    """Remove the ORDER BY of a joined query if it cannot show in the result, and the LIMIT of one row.  The query can then be merged.
+
+    FROM a, LATERAL (SELECT … FROM b WHERE b.a_id = a.id ORDER BY b.x) s ORDER BY s.id     ─▶   … WHERE b.a_id = a.id) s ORDER BY s.id
+    FROM a, LATERAL (SELECT … FROM b WHERE b.id = a.b_id ORDER BY b.x LIMIT 5) s           ─▶   … WHERE b.id = a.b_id) s
+    """
+    if not isinstance(node, Select) or node.is_star or not node.joins:
+        return node
+    items = node.items
+    for at, (item, side, _) in enumerate(node.joins, 1):
+        if side is JoinSide.INNER and isinstance(item, Derived) and isinstance(query := item.query, Select) and query.order:
+            rows = replace(query, order=(), limit=None)
+            if rows.is_plain and not context.must_run_once(query) and _is_unseen(query, node, context):
+                items[at] = replace(item, query=rows)
+    return node if all(new is old for new, old in zip(items, node.items)) else node.with_items(items)
+
+
+def _is_unseen(inner: Select, outer: Select, context: Context) -> bool:
+    """Tell whether a SELECT gives the same result without the ORDER BY and LIMIT of a query that it joins."""
+    keys = {column_of(key.value) for key in written_order(inner)}
+    if None in keys or is_grouped(inner) or window_calls(*inner.results):
+        return False
+    table = inner.first if isinstance(inner.first, TableInput) and not inner.joins else None
+    if table is not None and _matches_once(Join(table, on=inner.where), context):
+        # Without the LIMIT, these may be tested for rows that no outer row refers to.
+        conditions = [inner.where, *context.sources[table.name].filters, outer.where, *[join.on for join in outer.joins]]
+        return inner.limit is None or (_is_positive(inner.limit) and all(map(is_harmless, filter(None, conditions))))
+    if inner.limit is not None or window_calls(*outer.results) or context.must_run_once(outer):
+        return False
+    if is_grouped(outer):
+        return not outer.group and all(map(_ignores_order, group_aggregates(*outer.results)))
+    # Rows that the outer order takes for equal must have no order of their own.
+    outputs = dict(inner.outputs)
+    sorted_by = {column_of(with_columns(key.value, outputs)) for key in written_order(outer)} - {None}
+    return keys <= sorted_by or (table is not None and _primary_key(table, context) <= sorted_by)
+
+
+def _is_positive(limit: Scalar) -> bool:
+    return isinstance(limit, Constant) and isinstance(limit.value, int) and limit.value > 0 and not is_barrier(limit)
+
+
+def _ignores_order(call: AggregateCall) -> bool:
+    return call.name == "count" or (call.name in ("min", "max", "sum", "avg") and not (call.type.is_float or call.reduction))
+
+
+def _primary_key(table: TableInput, context: Context) -> set[str | None]:
+    """Return the columns that tell all rows of a table apart; only None if it has no such columns."""
+    return {None} if context.sources[table.name].tree is not None else next(iter(_unique_keys(table, context)), {None})
 
 
 def remove_unused_columns(node: Relational, context: Context) -> Relational:

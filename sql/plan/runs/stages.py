@@ -14,6 +14,7 @@ from dataclasses import replace
 
 import pyarrow as pa
 
+from dsdb.sql.duckdb.as_of_joins import with_as_of_joins
 from dsdb.sql.duckdb.dense_keys import with_gaps_in_keys
 from dsdb.sql.duckdb.evaluation_order import in_written_order
 from dsdb.sql.duckdb.formulas.offers import with_late_quotients
@@ -231,7 +232,8 @@ def query_sql(
 
     query = with_joined_partitions(with_parameters(transformed(query, completed), parameters))
     query = with_late_quotients(query, duckdb_sql)
-    query = transformed(transformed(query, with_gaps_in_keys) if is_large else query, with_shared_summands)
+    query = with_as_of_joins(transformed(query, with_gaps_in_keys) if is_large else query)
+    query = transformed(query, with_shared_summands)
     if isinstance(query, Select) and not query.is_star:
         values = [value if at in encoded else duckdb_text(_typed(value), value.type) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))

@@ -13,7 +13,7 @@ Invariants:
 """
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import cache, partial
 
@@ -60,6 +60,7 @@ from dsdb.sql.types.sql_type import BOOL
 
 with deferrable_imports():
     from dsdb.sql.catalog.virtual.indexes import layout_of
+    from dsdb.sql.duckdb.as_of_joins import sorted_inputs
     from dsdb.sql.duckdb.evaluation_order import has_guarded_query
     from dsdb.sql.plan.tree.late_outputs import with_late_outputs
 
@@ -70,6 +71,8 @@ DUCKDB_CELLS = 600
 DUCKDB_PAIRS = 100
 """DuckDB reads so many values, or compares so many pairs of rows, at the cost of one row in the row executor.
 A number takes 3 to 6 ns, a long text 17 ns, and a pair 16 to 24 ns."""
+SORTED_ROW_PAIRS, SORTED_CELL_PAIRS = 6, 0.5
+"""An ASOF join takes as long for each row of its sides, and for each value in them, as for so many pairs."""
 DUCKDB_ROW_COST = 1.0
 """Cost of taking a row from DuckDB."""
 DUCKDB_COLUMN_COST = 100.0
@@ -190,7 +193,7 @@ def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index
     return plan_select(WholeQuery(tree=tree, columns=columns, sources=tuple(sources)))
 
 
-def adaptive(by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Scope) -> Operator:
+def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Scope) -> Operator:
     """Return the plan of a query that both executors can run.  in_duckdb: makes DuckDB's operator, which reads by key do not need."""
     executor = scope.planning.options.executor
     if executor is not Executor.AUTO:
@@ -206,7 +209,7 @@ def adaptive(by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Sco
     is_bounded = {RecursiveUnion, ProjectSet, Window, DuckdbQuery, VirtualScan}.isdisjoint(map(type, operators))
     if are_listed and is_cheap and is_bounded:
         return by_rows
-    budget = int(round(_duckdb_cost(by_rows, scope), -2))
+    budget = int(round(_duckdb_cost(query, by_rows, scope), -2))
     excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_duckdb.pairs for scan in scans) else 1)
     duckdb_runs = 0 if excess <= 1 or _has_assumed_sizes(by_rows, scope) else min(math.ceil(excess), FIRST_RUNS_MAX)
     # Only now, because the estimate by rows overrates its own parts in DuckDB as much.
@@ -266,7 +269,8 @@ def cheaper_executor(item: Query | Item, plan: Operator, scope: Scope, request: 
         return plan
     if scope.outer and plan.estimate.rows > CORRELATED_ROWS_MAX:
         return plan
-    own, query = _duckdb_cost(plan, scope), as_query(item, scope, request)
+    query = as_query(item, scope, request)
+    own = _duckdb_cost(query, plan, scope)
     cost = own + plan.estimate.rows * DUCKDB_ROW_COST
     if 2 * cost > plan.estimate.cost or has_guarded_query(query) or _has_assumed_sizes(plan, scope):
         return plan
@@ -279,12 +283,14 @@ def as_in_duckdb(plan: Operator, node: Query | Item, query: Query, scope: Scope)
     return projected(plan, query.outputs, scope) if query is not node and isinstance(query, Select) else plan
 
 
-def _duckdb_cost(plan: Operator, scope: Scope) -> float:
-    """Return what DuckDB would cost in place of a plan."""
+def _duckdb_cost(query: Query, plan: Operator, scope: Scope) -> float:
+    """Return what DuckDB would cost in place of a query's plan."""
+    operators = walk_plan(plan)
+    as_of = sorted_inputs(query) if any(isinstance(each, Scan) and _finds_neighbours(each) for each in operators) else set()
     # A cheap plan uses up its budget only if it meets common values, and these multiply DuckDB's pairs too.
-    pairs = _pairs(plan, 1.0, scope) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST else 1)
+    pairs = _pairs(plan, 1.0, scope, as_of) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST else 1)
     cells, cost = dict[str, float](), DUCKDB_COST + pairs / DUCKDB_PAIRS
-    for each in walk_plan(plan):
+    for each in operators:
         cost += each.own_cost if isinstance(each, DuckdbQuery) else DUCKDB_COST if isinstance(each, DuckdbStep) else 0.0
         if isinstance(each, PartitionScan):
             of_leaf = max([scan.in_duckdb.cells for scan in walk_plan(each.sample) if isinstance(scan, Scan)], default=0.0)
@@ -315,13 +321,20 @@ def _cells_of_lookup(scan: Scan, scope: Scope) -> float:
     return 0.0 if statistics is None else statistics.rows * cells_of_row(scan.table, scan.wanted)
 
 
-def _pairs(operator: Operator, runs: float, scope: Scope, outer: Operator | None = None) -> float:
-    """Return the pairs of rows that DuckDB would compare in place of some runs of a plan.  outer: gives a row for each run."""
+def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer: Operator | None = None) -> float:
+    """Return the pairs of rows that DuckDB would compare in place of some runs of a plan.
+
+    as_of: the tables that it sorts instead.  outer: gives a row for each run.
+    """
     if isinstance(operator, Scan):
-        if outer is not None and operator.first_rows and any(map(_is_outer_bound, operator.access.taken)):
+        if outer is not None and _finds_neighbours(operator):
             # DuckDB may look for the neighbours of all outer rows, before a join or a LIMIT drops most of them.
             sources = [scope.planning.sources[each.input_name] for each in walk_plan(outer) if isinstance(each, Scan)]
             runs = max([runs, *[own_read(each, scope).plan.estimate.rows for each in sources if each.tree is None]])
+        if operator.input_name in as_of:
+            source_table = scope.planning.sources[operator.input_name]
+            rows = operator.in_duckdb.pairs if source_table.tree else own_read(source_table, scope).plan.estimate.rows
+            return (runs + rows) * SORTED_ROW_PAIRS + rows * cells_of_row(operator.table, operator.wanted) * SORTED_CELL_PAIRS
         return runs * operator.in_duckdb.pairs
     source = operator.source if isinstance(operator, Unary) else None
     each_row, pairs = runs if source is None else runs * source.estimate.rows, 0.0
@@ -331,13 +344,14 @@ def _pairs(operator: Operator, runs: float, scope: Scope, outer: Operator | None
         pairs += each_row * operator.inner.estimate.rows
     for part in operator.parts:
         if isinstance(part, Subplan) and part.is_constant:
-            pairs += _pairs(part.plan, 1.0, scope)
+            pairs += _pairs(part.plan, 1.0, scope, as_of)
         elif isinstance(part, Subplan):
-            pairs += _pairs(part.plan, each_row, scope, outer or source)
+            pairs += _pairs(part.plan, each_row, scope, as_of, outer or source)
         else:
-            pairs += _pairs(part, each_row, scope, outer or source) if part is inner else _pairs(part, runs, scope, outer)
+            pairs += _pairs(part, each_row, scope, as_of, outer or source) if part is inner else _pairs(part, runs, scope, as_of, outer)
     return pairs
 
 
-def _is_outer_bound(condition: Scalar) -> bool:
-    return comparator_of(condition) is not Comparator.EQ and is_correlated(condition)
+def _finds_neighbours(scan: Scan) -> bool:
+    """Tell whether a scan reads the first rows from a bound that an outer row gives."""
+    return bool(scan.first_rows) and any(comparator_of(each) is not Comparator.EQ and is_correlated(each) for each in scan.access.taken)

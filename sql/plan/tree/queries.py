@@ -125,7 +125,7 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
             raise NoOrderError from None
         return filtered(in_duckdb(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
     by_rows = trial if scope.planning.options.executor is Executor.ROWS else with_its_columns(trial)
-    return filtered(adaptive(by_rows, partial(in_duckdb, trial.estimate, lambda: by_rows), scope), kept, scope)
+    return filtered(adaptive(query, by_rows, partial(in_duckdb, trial.estimate, lambda: by_rows), scope), kept, scope)
 
 
 def _may_have_early_values(query: Query, scope: Scope) -> bool:

@@ -42,6 +42,12 @@ EFFECTS = [
         "SELECT p.id FROM users u JOIN posts p ON p.tenant = u.tenant WHERE p.tenant = 2 ORDER BY u.tenant, p.stars, u.id",
         "Sort Key: p.stars",
     ),
+    (
+        "remove_unused_orders",
+        "rows",
+        "SELECT u.id, p.id FROM users u, LATERAL (SELECT * FROM posts WHERE author = u.id ORDER BY stars) p WHERE p.id = 7 ORDER BY p.id",
+        "(posts.author = id)",
+    ),
     ("inline_values", "rows", "SELECT id FROM posts WHERE author = (SELECT 3)", "(author = 3)"),
     ("unpack_arrays", "rows", "SELECT id FROM posts WHERE stars = ANY (ARRAY(SELECT size FROM tasks))", "Unique"),
     ("compare_with_extremes", "rows", "SELECT id, EXISTS (SELECT FROM posts WHERE author < u.id) FROM users u", "InitPlan"),

@@ -110,6 +110,7 @@ def test_duckdb_takes_over_if_the_first_input_has_rows(database):
             2,
         ),
         ("SELECT id, row_number() OVER (PARTITION BY site ORDER BY site, id) FROM visits ORDER BY site, id LIMIT 1", 20),
+        ("SELECT id, row_number() OVER (PARTITION BY seconds ORDER BY id) FROM visits WHERE seconds = 3 ORDER BY id LIMIT 1", 5_000),
         (
             "SELECT v.id FROM sites s, LATERAL (SELECT a.* FROM visits a FULL JOIN sites b ON b.id = a.site WHERE a.site = s.id) v "
             "WHERE v.code = md5('7')",
@@ -230,6 +231,34 @@ def test_the_first_rows_of_a_join_of_common_values_come_from_the_row_executor(da
     database.execute("INSERT INTO members SELECT id, CASE WHEN id % 4 = 1 THEN 0 ELSE id % 4000 END FROM visits; ANALYZE members")
     query = "SELECT a.id, b.id FROM members a JOIN members b ON b.team = a.team ORDER BY a.id, b.id DESC LIMIT 50"
     assert "Executor: rows" in plan(database, query)
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT s.id FROM sites s, LATERAL (SELECT * FROM visits WHERE site = s.id ORDER BY seconds) v WHERE {} ORDER BY s.name, v.id",
+        "SELECT s.id FROM sites s, LATERAL (SELECT * FROM visits WHERE site = s.id ORDER BY seconds) v WHERE {} ORDER BY v.seconds",
+        "SELECT count(*) FROM sites s, LATERAL (SELECT * FROM visits WHERE site = s.id ORDER BY seconds) v WHERE {}",
+        "SELECT s.name FROM sites s, LATERAL (SELECT * FROM visits WHERE id = s.id ORDER BY seconds LIMIT 5) v WHERE {}",
+    ],
+)
+def test_a_lateral_whose_order_cannot_show_may_begin_the_join(database, query):
+    assert visits_read(database, query.format("v.code = '8f14e45fceea167a5a36dedd4bea2543'"), "rows") == 1
+
+
+def test_a_lateral_keeps_an_order_that_shows(database):
+    rows = "FROM sites s, LATERAL (SELECT id FROM visits WHERE site = s.id AND id < 700 ORDER BY id DESC) v WHERE s.id = 1"
+    assert answer(database, f"SELECT array_agg(v.id) {rows}", "rows") == [([601, 301, 1],)]
+    for order in ("", "ORDER BY s.name"):
+        assert answer(database, f"SELECT v.id {rows} {order}", "rows") == [(601,), (301,), (1,)]
+
+
+def test_duckdb_takes_over_the_search_for_many_neighbours(database):
+    before = "SELECT seconds FROM visits WHERE code < v.code ORDER BY code DESC LIMIT 1"
+    query = f"SELECT count(*), sum(b.seconds) FROM visits v, LATERAL ({before}) b"
+    assert "ASOF JOIN" in plan(database, query)
+    assert visits_read(database, query) < 2 * ROWS + 5_000
+    assert answer(database, query, "auto") == answer(database, query, "rows")
 
 
 def test_a_condition_on_a_limited_lateral_stands_above_the_lookups(database):
