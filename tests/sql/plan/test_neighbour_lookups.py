@@ -1,4 +1,4 @@
-"""DuckDB finds the neighbour of a row by comparing it with all rows, so it must not take over from a few lookups.
+"""Without an ASOF join, DuckDB finds the neighbours of a row by comparing it with all rows.  It must not take over a few such lookups.
 
 Many lookups of close keys share one scan.
 """
@@ -27,12 +27,17 @@ def connection() -> Iterator[Connection]:
     "query",
     [
         f"SELECT n.id FROM t a, LATERAL ({NEXT}) n WHERE a.id IN (SELECT id FROM t GROUP BY id HAVING count(*) > 1 ORDER BY id LIMIT 5)",
-        f"SELECT ({NEXT}) FROM t a ORDER BY k LIMIT 5",
+        f"SELECT ({NEXT} OFFSET 1) FROM t a ORDER BY k LIMIT 5",
     ],
 )
 def test_the_row_executor_keeps_the_query(connection: Connection, query: str) -> None:
     plan = "\n".join([line for (line,) in connection.execute(f"EXPLAIN ANALYZE {query}").fetchall()])
     assert "Executor: rows" in plan, plan
+
+
+def test_duckdb_takes_the_query_over_only_with_an_as_of_join(connection: Connection) -> None:
+    plan = "\n".join([line for (line,) in connection.execute(f"EXPLAIN ANALYZE SELECT ({NEXT}) FROM t a ORDER BY k LIMIT 5").fetchall()])
+    assert "ASOF LEFT JOIN" in plan, plan
 
 
 @pytest.mark.parametrize("step", [1, 7, 60])
