@@ -40,8 +40,7 @@ def _own_nodes(expr: exp.Expr) -> Sequence[exp.Expr]:
 
 
 def _expanded(expr: exp.Expr, *, is_filter: bool) -> exp.Expr:
-    below = walk(expr, prune=lambda node: not isinstance(node, exp.And | exp.Or | exp.Paren))
-    filters = set(map(id, below if is_filter else ()))
+    filters = set(map(id, _positive_parts(expr) if is_filter else ()))
     # Go from the leaves up, so that a replacement contains rewritten operands.
     for node in reversed(_own_nodes(expr)):
         replacement = _expansion(node, is_filter=id(node) in filters)
@@ -50,6 +49,17 @@ def _expanded(expr: exp.Expr, *, is_filter: bool) -> exp.Expr:
                 return replacement
             node.replace(replacement)
     return expr
+
+
+def _positive_parts(condition: exp.Expr) -> list[exp.Expr]:
+    """Return the parts of a condition that stand below an even number of NOTs.  It is true for the same rows if their NULLs are false."""
+    parts = [(condition, True)]
+    for node, is_positive in parts:
+        if isinstance(node, exp.And | exp.Or):
+            parts += [(node.this, is_positive), (node.expression, is_positive)]
+        elif isinstance(node, exp.Not | exp.Paren):
+            parts.append((node.this, is_positive != isinstance(node, exp.Not)))
+    return [node for node, is_positive in parts if is_positive]
 
 
 def _expansion(node: exp.Expr, *, is_filter: bool = False) -> exp.Expr | None:
