@@ -15,6 +15,7 @@ from dataclasses import replace
 import pyarrow as pa
 
 from dsdb.sql.duckdb.as_of_joins import with_as_of_joins
+from dsdb.sql.duckdb.correlated_inputs import repeated_inputs
 from dsdb.sql.duckdb.dense_keys import with_gaps_in_keys
 from dsdb.sql.duckdb.evaluation_order import in_written_order
 from dsdb.sql.duckdb.formulas.offers import with_late_quotients
@@ -24,7 +25,7 @@ from dsdb.sql.duckdb.whole_partitions import with_joined_partitions
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.functions import decimals
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.relational import DuckdbRows, Output, Query, Relational, Select, TableInput
+from dsdb.sql.ir.relational import CommonTable, DuckdbRows, Output, Query, Relational, Select, TableInput
 from dsdb.sql.ir.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
 from dsdb.sql.ir.scalars import ChosenParameter, ColumnRef, Constant, Parameter, Scalar, conjunction, duckdb_text, with_sorted_values
 from dsdb.sql.plan.duckdb_plans.partial import LeafTail
@@ -202,19 +203,27 @@ def local_sql(
     if kept is not None:
         return kept
     views = {leaf.input_name: view_sql(leaf, parameters, selected=selected if leaf.input_name in partly else None) for leaf in plan.leaves}
+    named = repeated_inputs(plan.gateway, {leaf.input_name: views[leaf.input_name] for leaf in plan.leaves if not leaf.has_volatile_filter})
     with decimals.in_64_bits() if is_narrow else nullcontext():
-        text = query_sql(plan.gateway, parameters, views, encoded, is_large=is_large)
+        text = query_sql(plan.gateway, parameters, views, encoded, is_large=is_large, named=named)
     if not uses_parameters(plan):
         plan.texts[name] = text
     return text
 
 
 def query_sql(
-    query: Query, parameters: Sequence[Datum], inputs: Mapping[str, str], encoded: Collection[int] = (), *, is_large: bool = False
+    query: Query,
+    parameters: Sequence[Datum],
+    inputs: Mapping[str, str],
+    encoded: Collection[int] = (),
+    *,
+    is_large: bool = False,
+    named: Sequence[str] = (),
 ) -> str:
     """Print a query with its outputs in their types.
 
-    inputs: queries in place of some tables; encoded: as of `local_sql`; is_large: whether it may join many rows.
+    inputs: queries in place of some tables; encoded: as of `local_sql`; is_large: whether it may join many rows;
+    named: the inputs that become queries of WITH.
     """
 
     def counted(count: Scalar | None, clause: str) -> Scalar | None:
@@ -225,7 +234,7 @@ def query_sql(
 
     def completed(node: Relational) -> Relational:
         if isinstance(node, TableInput) and node.name in inputs:
-            return DuckdbRows(inputs[node.name], node.name, node.columns)
+            return DuckdbRows(f"SELECT * FROM all_{node.name}" if node.name in named else inputs[node.name], node.name, node.columns)
         if isinstance(node, Select) and node.counts:
             return replace(node, limit=counted(node.limit, "LIMIT"), offset=counted(node.offset, "OFFSET"))
         return node
@@ -237,7 +246,8 @@ def query_sql(
     if isinstance(query, Select) and not query.is_star:
         values = [value if at in encoded else duckdb_text(_typed(value), value.type) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))
-    return DUCKDB.query(query)
+    ctes = [CommonTable(Select(first=DuckdbRows(inputs[name], name, ()), is_star=True), f"all_{name}", ()) for name in named]
+    return DUCKDB.query(replace(query, ctes=(*ctes, *query.ctes)) if ctes else query)
 
 
 def _typed(value: Scalar) -> str:
