@@ -40,9 +40,11 @@ from dsdb.sql.ir.scalars import (
     comparison,
     conjuncts_of,
     sorted_values,
+    with_sorted_values,
 )
 from dsdb.sql.plan.estimates.selectivity import OTHER_SHARE
 from dsdb.sql.plan.operators import Arguments, Estimate, Filter, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Scan, Values
+from dsdb.sql.plan.rewrites.context import have_one_equality
 from dsdb.sql.plan.rewrites.filters import rejects_nulls
 from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
 from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, is_correlated, plan_scalar, with_scalars
@@ -212,6 +214,7 @@ class _JoinSearch:
     def best(self, request: Request) -> Operator:
         """Return the cheapest plan that the search finds.  Raises DuckdbOnlyError, NoOrderError."""
         self._share, self._order = 1.0, ()
+        request = request._replace(order=self._of_one_item(request.order)) if len(request.order) > 1 else request
         nothing = _Joined(None, frozenset(), tuple(range(len(self._items))), self._conditions)
         if self._items[1].kind is JoinKind.FULL:
             if request.order:
@@ -227,6 +230,25 @@ class _JoinSearch:
             return whole
         self._share = request.rows / whole.estimate.rows
         return min(whole, self._completed(start), key=lambda plan: plan.estimate.cost_of_first(request.rows))
+
+    def _of_one_item(self, order: Order) -> Order:
+        """Write an order by columns of several items with those of its last item alone, if the joins make them equal.
+
+        FROM a JOIN b ON b.a_id = a.id ORDER BY a.id, b.id     ─▶   … ORDER BY b.a_id, b.id
+        """
+        last = next((item.names for item in self._items if column_of(order[-1].value) in item.names), None)
+        if last is None or column_names(sorted_values(order)) <= last:
+            return order
+        sides = [each.node.operands for each in self._conditions if comparator_of(each.node) is Comparator.EQ]
+        equal = {
+            other.name: own
+            for pair in sides
+            for own, other in (pair, pair[::-1])
+            if isinstance(other, ColumnRef) and other.name not in last
+            if column_of(own) in last and have_one_equality(own.type, other.type)
+        }
+        found = with_sorted_values(order, lambda value: equal.get(column_of(value) or "", value))
+        return found if column_names(sorted_values(found)) <= last else order
 
     def _with_lookups(self, joined: _Joined, but: int | None = None) -> _Joined:
         """Join the tables of which the conditions pin one row, each after those that give its key.  No other order is much cheaper."""

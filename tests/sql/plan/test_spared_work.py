@@ -6,6 +6,7 @@ import re
 import pytest
 
 import dsdb
+from dsdb.sql.plan.runs import stages
 from dsdb.sql.plan.tree import duckdb_parts
 from tests.differential.cliffs.rows_read import rows_read
 
@@ -266,3 +267,28 @@ def test_a_condition_on_a_limited_lateral_stands_above_the_lookups(database):
     query = f"SELECT s.id FROM sites s, LATERAL ({before}) b WHERE upper(b.name) = 'SITE 7'"
     assert answer(database, query, "rows") == [(8,)]
     assert plan(database, query, "rows").splitlines()[1].startswith("  Filter: ")
+
+
+def test_an_index_gives_an_order_that_begins_with_the_other_side_of_an_equality(database):
+    query = "SELECT v.id FROM sites s JOIN visits v ON v.site = s.id ORDER BY s.id, v.id LIMIT 5"
+    assert visits_read(database, query, "rows") < 50
+    assert answer(database, query, "rows") == answer(database, query, "engine")
+
+
+@pytest.mark.parametrize("name", ["'site 2'", "NULL"])
+def test_a_row_in_a_sub_query_is_looked_up_below_two_negations(database, name):
+    rows = "(nullif(s.id, 5), s.id + 1) IN (SELECT id, site + id % 2 FROM visits)"
+    query = f"SELECT id FROM sites s WHERE id < 9 AND NOT (s.name <> {name} AND NOT {rows})"
+    assert sorted(answer(database, query, "rows")) == [(1,), *[(2,)] * (name != "NULL"), (3,), (7,)]
+    assert visits_read(database, query, "rows") < 10
+    assert answer(database, f"SELECT id FROM sites s WHERE id = 5 AND NOT {rows}", "rows") == []
+
+
+def test_duckdb_reads_an_input_with_a_checked_sum_once_for_all_outer_rows(database, monkeypatch):
+    texts, print_query = [], stages.query_sql
+    monkeypatch.setattr(stages, "query_sql", lambda *args, **options: texts.append(print_query(*args, **options)) or texts[-1])
+    recent = "timestamp '2020-01-01' + seconds * interval '1 second' > '2020-01-01 00:08'"
+    counts = f"SELECT site, count(*) AS n FROM visits WHERE {recent} GROUP BY site"
+    query = f"SELECT s.id, n FROM sites s, LATERAL (SELECT n FROM ({counts}) c WHERE site = s.id LIMIT 5) v WHERE s.id < 9"
+    assert sorted(answer(database, query, "engine")) == sorted(answer(database, query, "rows"))
+    assert texts[-1].startswith("WITH all_t2 AS")
