@@ -250,7 +250,7 @@ class EarlyValue(NamedTuple):
 
 
 class LatePlan(NamedTuple):
-    """The plan of an early value, or of the rest of its query.  results: the types of its columns."""
+    """A plan that a run makes, such as that of an early value or of the rest of its query.  results: the types of its columns."""
 
     root: Operator
     results: tuple[ResultColumn, ...]
@@ -315,6 +315,8 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     """How many first runs go to DuckDB at once, because the rows are expected to cost more than the budget."""
     may_end_early: bool = False
     """Whether the rows get a short trial before these runs, because they may well not reach their costly part."""
+    for_common_values: Callable[[Sequence[Datum]], LatePlan | None] | None = None
+    """Makes a second plan for the row executor, for a run with some parameters (`dsdb.sql.plan.tree.skewed_joins`)."""
 
     @property
     def is_unlikely(self) -> bool:

@@ -3,7 +3,9 @@
     Adaptive    by rows, within a budget ─┬─ it suffices      give the rows
                                           └─ it is used up    drop them, run the query in DuckDB, and skip the trial for some runs
 
-So an estimate that is too low costs the budget, about one query in DuckDB, and less and less often.  One that is too high costs some
+A query whose lookups may have met a very common value gets one more short trial in between, with a plan for such values.
+
+An estimate that is too low costs the budget, about one query in DuckDB, and less and less often.  One that is too high costs some
 runs in DuckDB, between which the row executor tries with a growing part of the budget.
 
 DuckDB refuses some queries, has narrower numbers, and evaluates expressions for more rows.  So if it fails, the row executor decides.
@@ -25,7 +27,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators.duckdb_runs import gathered, row_parts, run_strategy, stages_of, table_of
-from dsdb.sql.execute.operators.pipeline import Compiler
+from dsdb.sql.execute.operators.pipeline import Compiler, RowsOf
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
 from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, DuckdbStep, EarlyValue, EarlyValues, KeySearch, LatePlan, Operator, Replanned
 from dsdb.sql.plan.tree.duckdb_parts import DUCKDB_COST, DUCKDB_KEY_COST
@@ -56,11 +58,15 @@ RECHECK_COST = 1_000_000
 EXPLAINING = "explaining"
 """Under EXPLAIN ANALYZE, the key in `Run.shared` of a function that runs the stages of a query and notes what they did."""
 REPLANNED = "replanned"
-"""Under EXPLAIN ANALYZE, the key of a dict that gets a `Replanned` for each query with early values."""
+"""Under EXPLAIN ANALYZE, the key of a dict that gets a `Replanned` for each query that a run has planned again."""
 PARTS_MAX = 4
 """Plans of one part of a query for different values.  The oldest one is evicted."""
 SKIPPED_RUNS = 16
-"""After an early value has had too many rows, so many runs leave its sub-query to DuckDB."""
+"""After an early value has had too many rows, or a second plan has failed, so many runs do without it."""
+SECOND_PLAN_SHARE = 2
+"""The plan for common values gets one of so many parts of the first plan's budget."""
+SECOND_PLAN_TOKENS = 4 * TABLE_TOKENS
+"""The work that its planning is expected to take."""
 _VALUE_ERROR_CLASSES = ("21", "22", "23", "0A", "54001")
 """Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that DuckDB refuses or
 finds too deep."""
@@ -81,6 +87,7 @@ class Trials:
         """Tries that have failed since the last success."""
         self._repeats, self._failed_parameters = 0, 0
         """The last so many of `duckdb_runs` are only for the parameters with this hash."""
+        self._second = None if adaptive.for_common_values is None else _SecondPlan(adaptive, adaptive.for_common_values, compile_)
 
     @cached_property
     def by_rows(self) -> Producer:
@@ -93,7 +100,7 @@ class Trials:
         if self.duckdb_runs and not is_probe:
             self.duckdb_runs -= 1
             if self.duckdb_runs >= self._repeats or _hash_of_parameters(run) == self._failed_parameters:
-                return None
+                return None if self._second is None else await self._second.rows(run)
             self.duckdb_runs = 0
         budget = self._budget
         if self._is_unlikely:
@@ -114,9 +121,63 @@ class Trials:
             is_repeatable = not (self._is_unlikely or self._adaptive.in_duckdb.is_correlated or are_heavy(run.values))
             self.duckdb_runs = max(runs, REPEATED_RUNS if is_repeatable else 0)
             self._repeats, self._failed_parameters = self.duckdb_runs - runs, _hash_of_parameters(run) if is_repeatable else 0
-            return None
+            return None if self._second is None else await self._second.rows(run)
         self._failures, self._is_unlikely, self.duckdb_runs = 0, False, 0 if is_probe else self.duckdb_runs
         run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
+        return rows
+
+
+class _SecondPlan:
+    """The trials of a query's plan for common values (`dsdb.sql.plan.tree.skewed_joins`)."""
+
+    def __init__(self, adaptive: Adaptive, plan: Callable[[Sequence[Datum]], LatePlan | None], compile_: Compiler) -> None:
+        self._adaptive, self._plan, self._compile = adaptive, plan, compile_
+        self._last: tuple[LatePlan, RowsOf] | None = None
+        """The last plan that was made, and its code."""
+        self._skipped_runs = 0
+        """How many of the next runs do without a trial, because the last one has failed or had no plan."""
+
+    async def rows(self, run: Run) -> list[Row] | None:
+        """Return the query's rows, or None if DuckDB must run it."""
+        if self._skipped_runs or run.meter.is_heavy:
+            self._skipped_runs = max(self._skipped_runs - 1, 0)
+            return None
+        known, make = partial(self._known, run), partial(self._make, run)
+        with spending(Purpose.PLANNING):
+            made = known() or await plan_once(self, known, make, self._keep, SECOND_PLAN_TOKENS, is_long=False)
+        rows = None if made is None else await self._tried(*made, run)
+        self._skipped_runs = SKIPPED_RUNS if rows is None else 0
+        return rows
+
+    def _known(self, run: Run) -> tuple[LatePlan, RowsOf] | None:
+        return self._last if self._last is not None and self._last[0].assumptions.hold_for(run.values) else None
+
+    def _make(self, run: Run) -> tuple[LatePlan, RowsOf] | None:
+        plan = self._plan(run.values)
+        return None if plan is None else (plan, self._compile.rows(plan.root))
+
+    def _keep(self, made: tuple[LatePlan, RowsOf] | None) -> tuple[LatePlan, RowsOf] | None:
+        self._last = made
+        return made
+
+    async def _tried(self, plan: LatePlan, rows_of: RowsOf, run: Run) -> list[Row] | None:
+        budget = self._adaptive.budget // SECOND_PLAN_SHARE
+        if plan.root.estimate.cost > budget:
+            return None
+        trial = run.with_budget(budget)
+        try:
+            rows = await rows_of(trial, ALL)
+        except (OverBudgetError, OutOfMemoryError) as error:
+            clear_frames(error)
+            return None
+        except SqlError as error:
+            # This plan may test a condition for a row that the query does not need.
+            if not error.sqlstate.startswith(_VALUE_ERROR_CLASSES):
+                raise
+            clear_frames(error)
+            return None
+        run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
+        run.shared.get(REPLANNED, {})[self._adaptive.in_duckdb] = Replanned((), plan.root)
         return rows
 
 

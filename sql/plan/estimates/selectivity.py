@@ -65,6 +65,8 @@ ARRAY_ITEMS = 10
 ALIKE_RATIO = 3.0
 FEW_ROWS = 50.0
 """One plan serves values whose rows differ by at most this ratio.  Fewer rows count as these."""
+SKEWED_RATIO = 10
+"""A column is skewed if one value has so many times the rows of an average one."""
 _PARTS_MAX = 64
 """Of more values or branches, only so many are looked at."""
 _DIGITS = 8
@@ -111,6 +113,8 @@ class Selectivity:
         self._statistics, self._assumptions, self._distinct_of = statistics, assumptions, distinct_of
         self.rows = float(ROWS_DEFAULT if statistics is None else max(statistics.rows, 1))
         """Of the table."""
+        self.expects_common_values = False
+        """Whether an outer row is taken to give a column's most common value."""
         self._tests: dict[int, _Tested] = {}
         self._shares: dict[tuple[int, ...], float] = {}
         self._combined: dict[tuple[int, ...], float] = {}
@@ -277,7 +281,19 @@ class Selectivity:
             return self._items(value) * (EQUAL_SHARE if distinct is None else 1 / distinct)
         # In a join, the fewer values of one side are taken to be among those of the other.
         outer = _outer_column(constraint.operands[0]) if len(constraint.operands) == 1 else None
-        return EQUAL_SHARE if distinct is None else (1 - null_share) / max(distinct, (outer and self._distinct_of(outer)) or 1.0)
+        mean = EQUAL_SHARE if distinct is None else (1 - null_share) / max(distinct, (outer and self._distinct_of(outer)) or 1.0)
+        if self.expects_common_values and outer and self._statistics is not None:
+            return max(mean, common_share(self._statistics, self._table.columns[constraint.position].column_id))
+        return mean
+
+
+def common_share(statistics: TableStatistics, column_id: int) -> float:
+    """Return the share of the rows that have a column's most common value; 0 unless that is far above the mean."""
+    known = statistics.column(column_id)
+    if known is None or known.distinct is None:
+        return 0.0
+    share = max(known.common_shares, default=0.0)
+    return share if share * known.distinct >= SKEWED_RATIO else 0.0
 
 
 def _outer_column(node: Scalar) -> str | None:

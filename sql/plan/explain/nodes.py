@@ -213,6 +213,10 @@ class Describer:
     def _duckdb_query(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
         values, rest, given = self._facts.replanned.get(query, ops.Replanned(()))
         known = {*self._columns, *query.columns} if values else set[str]()
+        if rest is not None and not values:
+            node = self.node(rest, parameters)
+            node.details["Executor"] = "rows on the gateway, planned again for the most common values"
+            return node
         node = self._in_duckdb(query, parameters) if rest is None else self._with_values(query, rest, given)
         for number, value in enumerate(values):
             self._forget_columns(known)

@@ -24,6 +24,7 @@ from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.functions import FunctionKind
+from dsdb.sql.ir.properties import is_grouped
 from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.ir.scalars import Call, ColumnRef, Comparator, Or, Scalar, comparator_of, conjunction, conjuncts_of, constant, parameter
@@ -37,6 +38,7 @@ from dsdb.sql.plan.operators import (
     Filter,
     HashJoin,
     KeySearch,
+    Limit,
     NestedLoop,
     Operator,
     PartitionScan,
@@ -51,7 +53,7 @@ from dsdb.sql.plan.operators import (
     subplans_in,
     walk_plan,
 )
-from dsdb.sql.plan.tree.scalars import is_correlated, is_immediate, projected
+from dsdb.sql.plan.tree.scalars import is_correlated, is_immediate, outer_columns, projected
 from dsdb.sql.plan.tree.scans import NARROW_COLUMNS, WHOLE_TABLE_COST, cells_of_row, key_columns, own_read
 from dsdb.sql.plan.tree.scope import DuckdbOnlyError, Executor, OwnRead, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor
@@ -63,6 +65,7 @@ with deferrable_imports():
     from dsdb.sql.duckdb.as_of_joins import sorted_inputs
     from dsdb.sql.duckdb.evaluation_order import has_guarded_query
     from dsdb.sql.plan.tree.late_outputs import with_late_outputs
+    from dsdb.sql.plan.tree.skewed_joins import common_pairs
 
 DUCKDB_COST = 1_000
 """The least cost of a query in DuckDB, and that of each table in it.  A row in the row executor takes about 3 µs;
@@ -73,6 +76,8 @@ DUCKDB_PAIRS = 100
 A number takes 3 to 6 ns, a long text 17 ns, and a pair 16 to 24 ns."""
 SORTED_ROW_PAIRS, SORTED_CELL_PAIRS = 6, 0.5
 """An ASOF join takes as long for each row of its sides, and for each value in them, as for so many pairs."""
+JOINED_ROW_PAIRS = 0.25
+"""A row that a hash join gives takes as long as so many pairs: about 6 ns."""
 DUCKDB_ROW_COST = 1.0
 """Cost of taking a row from DuckDB."""
 DUCKDB_COLUMN_COST = 100.0
@@ -307,7 +312,20 @@ def _duckdb_cost(query: Query, plan: Operator, scope: Scope) -> float:
             cost += rows if each.search.is_slow_in_duckdb else rows / SEARCHED_ROWS
         if each.nearest is not None and statistics is not None:
             cost += statistics.rows / DUCKDB_DISTANCES
-    return cost + DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
+    cost += DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
+    # The estimate of the plan lacks the pairs of common values too, so they count only if it is likely to stop before them.
+    if isinstance(query, Select) and Limit in map(type, operators):
+        may_stop = plan.estimate.cost < cost or (query.limit is not None and not is_grouped(query))
+        if may_stop and _looks_up_common_values(operators, scope):
+            cost += common_pairs(query, scope) * JOINED_ROW_PAIRS / DUCKDB_PAIRS
+    return cost
+
+
+def _looks_up_common_values(operators: Sequence[Operator], scope: Scope) -> bool:
+    """Tell whether a plan joins by a skewed column."""
+    keys = [key for each in operators if isinstance(each, HashJoin) for pair in each.keys for key in pair]
+    keys += [condition for each in operators if isinstance(each, Scan) for condition in each.access.taken if is_correlated(condition)]
+    return any(map(scope.planning.common_share, sorted(column_names(keys).union(outer_columns(keys)))))
 
 
 def _cells_of_lookup(scan: Scan, scope: Scope) -> float:

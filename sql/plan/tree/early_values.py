@@ -94,10 +94,15 @@ class _EarlyValues:
         return self._planned(transformed(self._query, replaced), self._results, parameters, has_early_values=False)
 
     def _planned(self, query: Query, results: tuple[ResultColumn, ...], values: Sequence[Datum], *, has_early_values: bool) -> LatePlan:
-        planning, names = self._scope.planning, dict.fromkeys([table.name for table in find_relations(query, TableInput)])
-        whole = WholeQuery(tree=query, columns=results, sources=tuple([planning.sources[name] for name in names]))
-        options = planning.options._replace(values=values, reads_past=self._scope.reads_past)
-        return self._plan(whole, options._replace(is_rewritten=True, has_early_values=has_early_values))
+        whole, options = as_statement(query, self._scope, results, values)
+        return self._plan(whole, options._replace(has_early_values=has_early_values))
+
+
+def as_statement(query: Query, scope: Scope, results: tuple[ResultColumn, ...], values: Sequence[Datum]) -> tuple[WholeQuery, Options]:
+    """Return what the planner needs to plan a part of a statement again, for a run with some parameters."""
+    planning, names = scope.planning, dict.fromkeys([table.name for table in find_relations(query, TableInput)])
+    whole = WholeQuery(tree=query, columns=results, sources=tuple([planning.sources[name] for name in names]))
+    return whole, planning.options._replace(values=values, reads_past=scope.reads_past, is_rewritten=True, has_early_values=False)
 
 
 def _found_in(query: Query) -> Iterator[tuple[EarlyValue, SubQuery]]:

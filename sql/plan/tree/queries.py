@@ -4,7 +4,7 @@ DuckDB gets the largest parts of a statement that have no effects and need no ro
 it.  If the row executor can run such a part too, both plans stand below an `Adaptive`.  The row executor runs whatever is above.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, assert_never
@@ -35,6 +35,7 @@ from dsdb.sql.ir.rewriting import find_relations, relations_in, with_columns
 from dsdb.sql.ir.scalars import Cast, CellValue, ColumnRef, Constant, Parameter, column_for, column_of, with_sorted_values
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import (
+    Adaptive,
     CteScan,
     DuckdbQuery,
     Estimate,
@@ -60,12 +61,14 @@ from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, DuckdbOnlyError, Executor,
 from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
+from dsdb.storage.datum import Datum
 
 with deferrable_imports():
     from dsdb.sql.duckdb.evaluation_order import has_guarded_query
     from dsdb.sql.plan.tree.early_values import early_values_of
     from dsdb.sql.plan.tree.expansions import plan_expansion
     from dsdb.sql.plan.tree.partitions import plan_partitions
+    from dsdb.sql.plan.tree.skewed_joins import plan_for_common_values
 
 RECURSION_STEPS = 10
 """Steps that a recursive query is expected to take."""
@@ -125,7 +128,19 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
             raise NoOrderError from None
         return filtered(in_duckdb(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
     by_rows = trial if scope.planning.options.executor is Executor.ROWS else with_its_columns(trial)
-    return filtered(adaptive(query, by_rows, partial(in_duckdb, trial.estimate, lambda: by_rows), scope), kept, scope)
+    plan = adaptive(query, by_rows, partial(in_duckdb, trial.estimate, lambda: by_rows), scope)
+    return filtered(_with_second_plan(plan, query, scope) if isinstance(plan, Adaptive) else plan, kept, scope)
+
+
+def _with_second_plan(plan: Adaptive, query: Query, scope: Scope) -> Adaptive:
+    """Let a run plan a query again for common values, if it is expected to stay within its budget and runs once."""
+    if plan.is_unlikely or scope.outer or scope.planning.options.expects_common_values:
+        return plan
+
+    def second(values: Sequence[Datum]) -> LatePlan | None:
+        return plan_for_common_values(query, plan.by_rows, plan.in_duckdb.results, scope, _plan_part, values)
+
+    return msgspec.structs.replace(plan, for_common_values=second)
 
 
 def _may_have_early_values(query: Query, scope: Scope) -> bool:

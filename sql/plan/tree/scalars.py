@@ -95,6 +95,11 @@ def is_correlated(node: Scalar) -> bool:
     return bool([part for part in own_nodes(node) if isinstance(part, Parameter) and part.outer_column is not None])
 
 
+def outer_columns(scalars: Sequence[Scalar]) -> list[str]:
+    """Return the columns of outer rows that some planned scalars take."""
+    return [part.outer_column for part in own_nodes(*scalars) if isinstance(part, Parameter) and part.outer_column is not None]
+
+
 def with_scalars(source: Estimate, scalars: Sequence[Scalar], share: float = 1.0) -> Estimate:
     """Add the cost of evaluating planned scalars for each row.  share: of the rows that remain."""
     once = each = 0.0

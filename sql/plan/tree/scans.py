@@ -49,7 +49,7 @@ from dsdb.sql.plan.access.spans import KeyAccess, primary_access, skipping_acces
 from dsdb.sql.plan.estimates.selectivity import ALIKE_RATIO, ROWS_DEFAULT, Selectivity
 from dsdb.sql.plan.operators import DuckdbWork, Estimate, IntersectedIndex, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.conditions import with_new_parts
-from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, plan_scalar, projected
+from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, outer_columns, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, DuckdbOnlyError, NoOrderError, OwnRead, Request, Scope
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BOOL, UUID
@@ -215,6 +215,9 @@ class _TableReads:
         selectivity = self._selectivity if is_estimated else self._scope.planning.selectivity(self._source, is_blind=True)
         path = self._path(access, None, selectivity)
         rows = path.read * selectivity.share(access.residual)
+        if self._scope.planning.options.expects_common_values:
+            # The row that most outer rows refer to may be among those that pass.
+            rows = max([rows, *map(self._scope.planning.common_share, outer_columns(access.taken))])
         return self._scan(path, None, rows if is_inner else max(rows, 1.0), DuckdbWork(0.0, 0.0))
 
     # ---- Single scans ----

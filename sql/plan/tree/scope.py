@@ -29,7 +29,7 @@ from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.partition_groups import GROUPS_MAX, groups_of
-from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
+from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, common_share, distinct_left
 from dsdb.sql.plan.operators import Arguments, DuckdbWork, Operator
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.statistics.table import TableStatistics
@@ -84,6 +84,8 @@ class Options(NamedTuple):
     """Whether the query is a part of a statement that has been rewritten and planned (`early_values`)."""
     has_early_values: bool = True
     """Whether sub-queries may run before DuckDB's parts."""
+    expects_common_values: bool = False
+    """Whether each lookup is taken to meet the most common value of its column, instead of an average one (`skewed_joins`)."""
 
 
 class Request(NamedTuple):
@@ -249,6 +251,7 @@ class Planning:
                 own = statistics and index_statistics(statistics, index)
                 found = Selectivity(index.constraints, own, self.assumptions, self.distinct)
                 found.rows *= PREDICATE_SHARE if index.predicate and own is statistics else 1.0
+            found.expects_common_values = self.options.expects_common_values
             self._selectivities[key] = found
         return self._selectivities[key]
 
@@ -267,6 +270,12 @@ class Planning:
         """Return how many distinct values a column has in its whole table; None if unknown."""
         found = self._stored_column(name)
         return found and self.selectivity(found[0]).distinct(found[1])
+
+    def common_share(self, name: str) -> float:
+        """Return the share of its table's rows that have a column's most common value; 0 unless that is far above the mean."""
+        found = self._stored_column(name)
+        statistics = found and self.statistics_of(found[0].table)
+        return common_share(statistics, found[1]) if found and statistics else 0.0
 
     def groups(self, keys: Sequence[Scalar], rows: float) -> float:
         """Return how many combinations of some keys' values there are among some rows."""

@@ -1,0 +1,63 @@
+"""Joins that meet a very common value: the second plan, and the pairs that DuckDB would make."""
+
+import pytest
+
+import dsdb
+from tests.sql.plan.test_spared_work import answer, plan, visits_read
+
+ROWS = 30_000
+SCHEMA = f"""
+CREATE TABLE visits (id int PRIMARY KEY, site int, seconds int);
+CREATE TABLE sites (id int PRIMARY KEY, name text);
+INSERT INTO visits SELECT g, CASE WHEN g % 2 = 1 THEN 1 ELSE g / 2 % 999 + 2 END, g * 7919 % {ROWS} FROM generate_series(1, {ROWS}) g;
+INSERT INTO sites SELECT g, 'site ' || g FROM generate_series(1, 1000) g;
+CREATE INDEX ON visits (site, seconds); CREATE UNIQUE INDEX ON sites (name); ANALYZE visits; ANALYZE sites;
+"""
+"""Site 1 has half of the visits, and each other site 15."""
+LAST_VISIT = "SELECT v.id FROM sites s, LATERAL (SELECT * FROM visits WHERE site = s.id ORDER BY id DESC LIMIT 1) v WHERE s.name = {}"
+SECOND_PLAN = "planned again for the most common values"
+
+
+@pytest.fixture(scope="module")
+def database():
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute(SCHEMA)
+        yield connection
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        LAST_VISIT.format("'site 1'"),
+        "SELECT v.id FROM visits v JOIN sites s ON s.id = v.site WHERE s.name IN ('site 1', 'site 2') ORDER BY v.id LIMIT 5",
+    ],
+)
+def test_a_lookup_of_a_common_value_gets_a_second_plan(database, query):
+    assert SECOND_PLAN in plan(database, query)
+    assert visits_read(database, query) < ROWS // 4
+
+
+def test_an_average_value_keeps_the_first_plan(database):
+    query = LAST_VISIT.format("'site 7'")
+    assert SECOND_PLAN not in plan(database, query)
+    assert visits_read(database, query) < 20
+
+
+def test_one_statement_serves_common_and_average_values_in_turn(database):
+    database.execute("SET executor = auto")
+    for site in [1, 1, 7, 1, 9, 9, 1] * 3:
+        expected = max(each for each in range(1, ROWS + 1) if (1 if each % 2 else each // 2 % 999 + 2) == site)
+        assert database.execute(LAST_VISIT.format("?"), [f"site {site}"]).fetchall() == [(expected,)]
+
+
+def test_duckdb_takes_over_if_no_plan_suits_a_common_value(database):
+    query = "SELECT sum(v.id) FROM sites s JOIN visits v ON v.site = s.id WHERE s.name = 'site 1'"
+    assert "the engine, after the rows were given up" in plan(database, query)
+    assert answer(database, query, "auto") == [((ROWS // 2) ** 2,)]
+
+
+def test_the_rows_go_on_if_duckdb_would_make_all_pairs_of_a_common_value(database):
+    query = "SELECT a.id, b.id FROM visits a JOIN sites s ON s.id = a.site JOIN visits b ON b.site = s.id ORDER BY a.id, b.id DESC LIMIT 3"
+    shown = plan(database, query)
+    assert "Given Up" not in shown
+    assert "Engine" not in shown
