@@ -135,7 +135,7 @@ def zone_cast(before: SqlType, after: SqlType, zone: TimeZone) -> Callable[[Any]
 # ---- Functions that take the formats as an argument ----
 
 
-def define_formatted(name: str, make: Callable[[SqlType, SqlType], Callable[[Any], Any]]) -> None:
+def define_formatted(name: str, make: Callable[[SqlType, SqlType], Callable[[Any], Any]], *, since: int = 1) -> None:
     """Register a function that depends on the formats.  make: returns it for (argument type, result type) in the current ones."""
 
     def typed(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
@@ -155,7 +155,7 @@ def define_formatted(name: str, make: Callable[[SqlType, SqlType], Callable[[Any
 
         return evaluate
 
-    define_of_rows(f"{name}(each, text) -> any", typed)
+    define_of_rows(f"{name}(each, text) -> any since={since}", typed)
 
 
 def _clock_reader(_: Sequence[SqlType], target: SqlType) -> Callable[[str, int, str], Any]:

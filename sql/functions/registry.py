@@ -176,7 +176,8 @@ def define(signature: str, **fields: Any) -> None:
     """Register an overload.
 
     signature: "name(type, …) -> type", which may end in " since=4".
-    fields: those of Overload; takes_infinity: `evaluate` knows infinite times (`infinite_times`).
+    fields: those of Overload; takes_infinity: `evaluate` knows infinite times (`infinite_times`); udf_on_columns: like
+    `on_columns`, but only DuckDB calls it, with arrays for all arguments.
     """
     match = _SIGNATURE.fullmatch(signature)
     assert match is not None, signature
@@ -196,8 +197,8 @@ def define(signature: str, **fields: Any) -> None:
         more = ("int8",) if fields.get("reads_catalog") else ("text",) if fields.get("setting") else ()
         types = [type_of_code(code) for code in (*arguments, *more, match[3])]
         shown = f"{match[1]}({','.join(arguments)})"
-        options = {option: fields[option] for option in ("strict", "on_columns") if option in fields}
-        name = define_udf(shown, types[:-1], types[-1], fields["evaluate"], **options)
+        on_columns = fields.pop("udf_on_columns", fields.get("on_columns"))
+        name = define_udf(shown, types[:-1], types[-1], fields["evaluate"], strict=fields.get("strict", True), on_columns=on_columns)
         fields["duckdb"] = fields["duckdb"].replace("{udf}", f"{name}({{all}})")
     overload = Overload(name=match[1], arguments=arguments, result=match[3], variadic=variadic, **fields)
     has_udf = overload.kind is FunctionKind.SCALAR and overload.evaluate is not None and overload.plain_function is None

@@ -20,7 +20,7 @@ import json
 import re
 from collections.abc import Callable
 from decimal import Decimal
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, NoReturn
 
 import msgspec
@@ -34,6 +34,8 @@ JSONB_DEPTH_MAX, JSON_DEPTH_MAX = 1_000, 10_000
 _DIGITS_MAX = 1_000
 """Most digits of a number in JSONB on each side of its point, as of a DECIMAL."""
 _INTEGER_END = 10**_DIGITS_MAX
+_KEY_ORDERS_MAX, _CACHED_CHARS_MAX = 128, 4_000
+"""Sets of keys whose order is remembered, and the longest text of their objects."""
 
 
 def _number_text(text: str) -> msgspec.Raw:
@@ -166,6 +168,35 @@ def jsonb_text(value: Any) -> str:
     Raises: StatementTooComplexError.
     """
     return within_depth(_printed(value), JSONB_DEPTH_MAX)
+
+
+def object_text(members: dict[str, msgspec.Raw], chars: int) -> str:
+    """Do the same for an object whose values are all Raw, in less time.  chars: its keys are no longer than this together."""
+    if chars > _CACHED_CHARS_MAX:
+        return jsonb_text(members)
+    keys = _changed_order(tuple(members))
+    try:
+        text = _format(_encode(members if keys is None else {key: members[key] for key in keys}), indent=0).decode()
+    except RecursionError:
+        return jsonb_text(members)
+    return within_depth(text, JSONB_DEPTH_MAX)
+
+
+def ordered_objects(objects: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return objects with their own keys in the order of JSONB.  Most have the same keys."""
+    given = list(map(tuple, objects))
+    orders = {keys: ordered for keys in dict.fromkeys(given) if (ordered := _ordered(keys)) != keys}
+    if not orders:
+        return objects
+    return [each if keys is None else {key: each[key] for key in keys} for each, keys in zip(objects, map(orders.get, given))]
+
+
+@lru_cache(_KEY_ORDERS_MAX)
+def _changed_order(keys: tuple[str, ...]) -> tuple[str, ...] | None:
+    return None if (ordered := _ordered(keys)) == keys else ordered
+
+
+_encode, _format = msgspec.json.encode, msgspec.json.format
 
 
 def _printed(value: Any, *, is_ordered: bool = False) -> str:

@@ -3,7 +3,11 @@
     json_build_object('id', t.id, 'name', t.name)
         ─▶  AS_JSON(concat('{', '"id"', ' : ', t.id::text, …, '}'))
 
+    jsonb_build_object('name', t.name, 'id', t.id)
+        ─▶  AS_JSONB(concat('{"id": ', t.id::text, ', "name": ', …, '}'))
+
 Each value becomes a piece of JSON text by its type, so rows and queries share the casts to text, and DuckDB concatenates.
+The pieces of JSONB have its form, and known keys are sorted here, so that nothing parses the result.
 
 Invariants:
 - A piece is NULL iff its value is NULL of SQL.  Inside an object or array, it becomes null of JSON.
@@ -19,12 +23,29 @@ from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row, make_row
 from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.functions.json.building import OTHER_NULLS
-from dsdb.sql.functions.rows.documents import JSON_TIME_TYPES, in_json_style, piece_function
-from dsdb.sql.ir.scalars import Scalar, case_of, coalesce_of, constant, constant_of, is_constant
+from dsdb.sql.functions.rows.documents import JSON_TIME_TYPES, has_jsonb_piece, in_json_style, jsonb_order, piece_function
+from dsdb.sql.ir.properties import is_effect, is_volatile
+from dsdb.sql.ir.rewriting import nodes_in, rewritten
+from dsdb.sql.ir.scalars import (
+    Call,
+    Constant,
+    Parameter,
+    Scalar,
+    call_by_key,
+    call_of,
+    case_of,
+    coalesce_of,
+    constant,
+    constant_of,
+    is_constant,
+    routine_of,
+)
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.sql_type import INT, JSON, JSONB, TEXT, array_of
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.sqlglot_copy import exp
 
 
@@ -79,9 +100,73 @@ def piece_of(value: Scalar) -> Scalar:
     return make_call(function, [text], None) if function else text
 
 
+def _jsonb_piece(value: Scalar) -> Scalar:
+    """Return the JSONB text of a bound value."""
+    if value.type.is_row:
+        return _jsonb_piece_of_row(value)
+    piece = piece_of(value)
+    if is_unknown(value) or has_jsonb_piece(value.type):
+        return piece
+    if call_of(piece) == "JSON_NUMBER(text)":
+        return call_by_key("JSONB_NUMBER(text)", piece.operands, TEXT, nullable=piece.is_nullable)
+    return _normalised(piece)
+
+
+def _jsonb_piece_of_row(value: Scalar) -> Scalar:
+    fields, items = value.type.fields, items_of_row(value)
+    if fields is not None and items is not None:
+        return _jsonb_object(fields.names, items) or _normalised(piece_of(value))
+    if (outer := joined_row(value)) is not None:
+        return case_of([(outer[1], constant(None, TEXT))], _jsonb_piece(outer[0]), TEXT)
+    return formatted_call("ROW_JSONB", as_shown(value), TEXT)
+
+
+def _jsonb_object(keys: Sequence[str], values: Sequence[Scalar]) -> Scalar | None:
+    """Return the JSONB text of an object; None if a key occurs twice, or if the order in which the values are evaluated may show."""
+    order = jsonb_order(keys)
+    if len(order) < len(keys) or (order != sorted(order) and any(map(_has_effects, values))):
+        return None
+    parts: list[Scalar] = []
+    for at in order:
+        parts += [_text(f"{', ' if parts else '{'}{quoted(keys[at])}: "), or_null(_jsonb_piece(values[at]))]
+    return joined([*parts, _text("}")]) if parts else _text("{}")
+
+
+def _has_effects(value: Scalar) -> bool:
+    return any(is_effect(node) or is_volatile(node) or routine_of(node) is not None for node in nodes_in(value))
+
+
+def _normalised(piece: Scalar) -> Scalar:
+    return cast(cast(piece, JSONB, explicit=True), TEXT, explicit=True)
+
+
+def _as_jsonb(text: Scalar) -> Scalar:
+    """Return a JSONB text as a JSONB.  A constant stays one, for the planner."""
+    if isinstance(text, Constant | Parameter):
+        return cast(text, JSONB, explicit=True)
+    return call_by_key("AS_JSONB(text)", [text], JSONB, nullable=text.is_nullable)
+
+
+def with_row_pieces(scalar: Scalar) -> Scalar:
+    """Return a bound scalar in which rows whose fields have become known are made JSON by their pieces, which DuckDB computes itself."""
+
+    def replaced(node: Scalar) -> Scalar | None:
+        if not isinstance(node, Call) or node.name not in ("ROW_JSON", "ROW_JSONB") or items_of_row(node.operands[0]) is None:
+            return None
+        row, settings = node.operands
+        with in_formats(Formats(*str(constant_of(settings)).split("|"))):
+            return piece_of(row) if node.name == "ROW_JSON" else _jsonb_piece(row)
+
+    return rewritten(scalar, replaced)
+
+
+def _is_jsonb(node: exp.Expr) -> bool:
+    return "jsonb" in str(node.this)
+
+
 def _built(node: exp.Expr, text: Scalar) -> Scalar:
     """Return a JSON text as the type that the function of a call returns.  JSONB is put into its form."""
-    return cast(text, JSONB, explicit=True) if "jsonb" in str(node.this) else make_call("AS_JSON", [text], None)
+    return cast(text, JSONB, explicit=True) if _is_jsonb(node) else make_call("AS_JSON", [text], None)
 
 
 def _bind_value(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
@@ -91,12 +176,15 @@ def _bind_value(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Sc
     value = binder.bind(arguments[0])
     if str(node.this) == "row_to_json" and not value.type.is_row and not is_unknown(value):
         raise UndefinedFunctionError(f"function row_to_json({value.type}) does not exist", position=position_of(node))
+    if _is_jsonb(node):
+        return _as_jsonb(_jsonb_piece(value))
     return _built(node, make_call("JSON_LINES", [piece_of(value), binder.bind(arguments[1])], None) if has_lines else piece_of(value))
 
 
 def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
-    pieces = [or_null(piece_of(binder.bind(argument))) for argument in arguments]
-    return _built(node, joined([_text("["), *_separated(pieces, ", "), _text("]")]))
+    pieces = [or_null((_jsonb_piece if _is_jsonb(node) else piece_of)(binder.bind(argument))) for argument in arguments]
+    text = joined([_text("["), *_separated(pieces, ", "), _text("]")])
+    return _as_jsonb(text) if _is_jsonb(node) else _built(node, text)
 
 
 def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
@@ -106,11 +194,18 @@ def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> S
             hint=f"The arguments of {node.this}() must consist of alternating keys and values.",
             position=position_of(node),
         )
-    members = []
-    for place in range(0, len(arguments), 2):
-        key, value = key_of(arguments[place], binder, place + 1), or_null(piece_of(binder.bind(arguments[place + 1])))
-        members.append(joined([key, _text(" : "), value]))
+    bound = [binder.bind(each) if place % 2 else key_of(each, binder, place + 1) for place, each in enumerate(arguments)]
+    keys, values = bound[::2], bound[1::2]
+    if _is_jsonb(node) and (known := _known_keys(keys)) is not None and (text := _jsonb_object(known, values)) is not None:
+        return _as_jsonb(text)
+    members = [joined([key, _text(" : "), or_null(piece_of(value))]) for key, value in zip(keys, values)]
     return _built(node, joined([_text("{"), *_separated(members, ", "), _text("}")]))
+
+
+def _known_keys(keys: Sequence[Scalar]) -> list[str] | None:
+    """Return the texts of some results of `key_of`, if all are constants.  The list pins all literals in one pass."""
+    texts = [constant_of(key.operands[0]) if is_constant(key.operands[0]) else None for key in keys]
+    return None if None in texts else list(map(str, texts))
 
 
 def key_of(raw: exp.Expr, binder: Binder, place: int | None) -> Scalar:

@@ -42,6 +42,7 @@ from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 
 with deferrable_imports():
+    from dsdb.sql.bind.scalars.json_building import with_row_pieces
     from dsdb.sql.duckdb.runtime import duckdb_errors
 
 DUCKDB_BRANCHES_MAX = 200
@@ -98,7 +99,7 @@ class ColumnValues:
         # Counting the rows needs some column.
         names = self._operands(scalars) or list(self._positions)[:1]
         with large_values_as_tables() as large_values:
-            outputs = [duckdb_output(render(substitute_parameters(node, run.values)), node.type) for node in scalars]
+            outputs = [duckdb_output(render(substitute_parameters(with_row_pieces(node), run.values)), node.type) for node in scalars]
         listed = ", ".join([f"{output} AS value_{number}" for number, output in enumerate(outputs)])
         inputs = {"given": pa.table([batch.column(self._positions[name]) for name in names], names=names), **large_values}
         if large_values:

@@ -17,7 +17,7 @@ from dsdb.sql.functions.sort_keys import duckdb_first_of_keys, duckdb_sort_key
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.hstore import as_json
 from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of, once
-from dsdb.sql.types.json_text import JSON_DEPTH_MAX, normalised, quoted, within_depth
+from dsdb.sql.types.json_text import JSON_DEPTH_MAX, JSONB_DEPTH_MAX, normalised, quoted, within_depth
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.storage.arrays import Array, lengths_of, nested, shaped_like
 
@@ -30,10 +30,25 @@ _QUOTED = define_udf("json string", [TEXT], TEXT, quoted)
 _WITHIN_DEPTH = define_udf("json within depth", [TEXT], TEXT, within_depth)
 _DUCKDB_WITHIN_DEPTH = f"(CASE WHEN strlen({{0}}) > {2 * JSON_DEPTH_MAX} THEN {_WITHIN_DEPTH}({{0}}) ELSE {{0}} END)"
 _DUCKDB_STRING = f"(CASE WHEN regexp_matches({{0}}, '[\\x00-\\x1F\"\\\\]') THEN {_QUOTED}({{0}}) ELSE '\"' || {{0}} || '\"' END)"
+_DUCKDB_AS_JSONB = f"""(CASE WHEN strlen({{0}}) <= {2 * JSONB_DEPTH_MAX} THEN {{0}}
+    WHEN strlen({{0}}) - strlen(replace(replace({{0}}, '[', ''), '{{{{', '')) <= {JSONB_DEPTH_MAX} THEN {{0}}
+    WHEN {{0}} IS NOT NULL THEN {CAST_UDFS[TypeName.TEXT, TypeName.JSONB]}({{0}}) END)"""
+_JSONB_NUMBER = re.compile("(?:-?[1-9][0-9]{0,99}|0)(?:[.][0-9]{1,99})?|-0[.]0{0,99}[1-9][0-9]{0,99}")
+"""Matches the usual numbers that JSONB prints as they are."""
 
 
 def _number(text: str) -> str:
     return text if is_digits(text[-1]) else f'"{text}"'
+
+
+def jsonb_number(text: str) -> str:
+    """Return the JSONB text of a number's text.  Raises NumericOutOfRangeError."""
+    return text if _JSONB_NUMBER.fullmatch(text) else normalised(_number(text))
+
+
+def as_jsonb(text: str) -> str:
+    """Return a text that has the form of JSONB already.  Raises StatementTooComplexError."""
+    return within_depth(text, JSONB_DEPTH_MAX)
 
 
 def _time(text: str) -> str:
@@ -142,10 +157,14 @@ def _define_pieces() -> None:
     define("JSON_STRING(text) -> text", duckdb=_DUCKDB_STRING, calls_udf=True, evaluate=quoted)
     duckdb = f"(CASE WHEN {{0}} IN {_NO_NUMBERS} THEN '\"' || {{0}} || '\"' ELSE {{0}} END)"
     define("JSON_NUMBER(text) -> text", duckdb=duckdb, evaluate=_number)
+    is_usual = f"regexp_full_match({{0}}, '{_JSONB_NUMBER.pattern.replace('{', '{{').replace('}', '}}')}')"
+    duckdb = f"(CASE WHEN {is_usual} THEN {{0}} WHEN {{0}} IS NOT NULL THEN {{udf}} END)"
+    define("JSONB_NUMBER(text) -> text since=7", duckdb=duckdb, evaluate=jsonb_number)
     define("JSON_TIME(text) -> text", duckdb="{udf}", evaluate=_time)
     define("JSON_PAIRS(text) -> text", duckdb="{udf}", evaluate=as_json)
     define("JSON_KEY(text, int4) -> text", duckdb="{udf}", evaluate=_key, strict=False, never_null=True)
     define("AS_JSON(text) -> json", duckdb=lambda call: _of_type(call.operands[0], call.result), evaluate=within_depth)
+    define("AS_JSONB(text) -> jsonb since=7", duckdb=lambda call: once(_DUCKDB_AS_JSONB.format, *call.operands), evaluate=as_jsonb)
     define("JSON_ITEMS(text[], text) -> text", duckdb="{udf}", evaluate=_items)
     define("JSON_LINES(text, bool) -> text", duckdb="{udf}", evaluate=_in_lines)
     for more in ("", ", text[]"):

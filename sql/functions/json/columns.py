@@ -37,6 +37,11 @@ def _reader(key: str) -> Callable[[Any], list[Any]]:
     return msgspec.json.Decoder(list[holder]).decode
 
 
+def as_json_array(texts: pa.Array) -> bytes:
+    """Return the JSON array of some texts, none of which is NULL."""
+    return b"".join([b"[", pc.binary_join(pa.ListArray.from_arrays([0, len(texts)], texts), ",")[0].as_buffer(), b"]"])
+
+
 def members(texts: pa.Array, keys: pa.Array) -> pa.Array | None:
     """Compute `text -> key`."""
     if len(texts) < ROWS_MIN or texts.nbytes > BYTES_MAX or keys.null_count or not keys.slice(1).equals(keys.slice(0, len(keys) - 1)):
@@ -45,7 +50,7 @@ def members(texts: pa.Array, keys: pa.Array) -> pa.Array | None:
         return None
     is_object = pc.starts_with(pc.ascii_ltrim_whitespace(texts), "{").fill_null(False)
     objects = texts if is_object.true_count == len(texts) else pc.if_else(is_object, texts, "{}")
-    joined = b"".join([b"[", pc.binary_join(pa.ListArray.from_arrays([0, len(objects)], objects), ",")[0].as_buffer(), b"]"])
+    joined = as_json_array(objects)
     if b"\\" in joined and (b"\\ud" in joined or b"\\uD" in joined):
         return None  # half a surrogate pair is an error in any key
     try:

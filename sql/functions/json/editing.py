@@ -13,7 +13,7 @@ import msgspec
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, ProgramLimitError
 from dsdb.sql.functions.json.access import INDEX, Path, outer_level
 from dsdb.sql.types.json_nesting import containers_in, printed
-from dsdb.sql.types.json_text import json_typeof, jsonb_text, value_of
+from dsdb.sql.types.json_text import json_typeof, jsonb_text, object_text, value_of
 
 FILLED_NULLS_MAX = 1_000_000
 """Most nulls that an assignment behind the end of an array adds: about as many as fit into a row."""
@@ -89,7 +89,7 @@ def joined(left: str, right: str) -> str:
     """Concatenate two values: objects by their members, others as arrays."""
     one, other = outer_level(left), outer_level(right)
     if isinstance(one, dict) and isinstance(other, dict):
-        return jsonb_text({**one, **other})
+        return object_text(one | other, len(left) + len(right))
     return jsonb_text([*(one if isinstance(one, list) else [one]), *(other if isinstance(other, list) else [other])])
 
 
@@ -106,7 +106,7 @@ def without_keys(text: str, keys: Path) -> str:
 def _without(text: str, keys: Sequence[str | None]) -> str:
     value = outer_level(text) if text[0] == "{" else value_of(text)
     if isinstance(value, dict):
-        return jsonb_text({key: item for key, item in value.items() if key not in keys})
+        return object_text({key: item for key, item in value.items() if key not in keys}, len(text))
     if isinstance(value, list):
         return jsonb_text([item for item in value if not isinstance(item, str) or item not in keys])
     raise InvalidParameterError("cannot delete from scalar")
@@ -131,6 +131,8 @@ def without_path(text: str, path: Path) -> str:
 
 def set_at(text: str, path: Path, new: str, creates: bool = True) -> str:
     """Replace the value at a path.  creates: add it if only its last step is missing."""
+    if creates and len(path) == 1 and path[0] is not None and text[0] == "{":
+        return object_text(outer_level(text) | {path[0]: msgspec.Raw(new.encode())}, len(text) + len(path[0]))
     value = outer_level(new)
 
     def change(place: Any, key: Any, is_there: bool) -> None:

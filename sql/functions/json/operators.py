@@ -1,12 +1,13 @@
 """Registers the functions and operators of JSON and JSONB.
 
 DuckDB reads parts of JSONB itself, and tests for keys and containment (`dsdb.sql.duckdb.jsonb`).  Python reads the members of
-JSON, whose objects may repeat a key, for many rows at once (`columns`).
+JSON, whose objects may repeat a key, for many rows at once (`columns`).  It changes objects in the same way (`column_edits`).
 """
 
 from collections.abc import Callable
 from functools import partial
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.json import access, columns, editing
 from dsdb.sql.functions.python_udfs import define_udf
@@ -14,6 +15,9 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, normalised, value_of
 from dsdb.sql.types.sql_type import JSON, TEXT
+
+with deferrable_imports():
+    from dsdb.sql.functions.json.column_edits import joined, set_at, without_keys
 
 MEMBER_UDF = define_udf("json member", [JSON, TEXT], JSON, access.member, on_columns=columns.members)
 AS_TEXT_UDF = define_udf("json as text", [JSON], TEXT, access.as_text, on_columns=columns.as_texts)
@@ -62,14 +66,14 @@ def _define_editing() -> None:
         define(f"{name}(jsonb, text[]) -> bool", duckdb="{udf}", evaluate=editing.has_any_key)
     for name in ("?&", "jsonb_exists_all"):
         define(f"{name}(jsonb, text[]) -> bool", duckdb="{udf}", evaluate=editing.has_all_keys)
-    define("||(jsonb, jsonb) -> jsonb", duckdb="{udf}", evaluate=editing.joined)
-    define("-(jsonb, text) -> jsonb", duckdb="{udf}", evaluate=editing.without_key)
+    define("||(jsonb, jsonb) -> jsonb", duckdb="{udf}", evaluate=editing.joined, udf_on_columns=joined)
+    define("-(jsonb, text) -> jsonb", duckdb="{udf}", evaluate=editing.without_key, udf_on_columns=without_keys)
     define("-(jsonb, int4) -> jsonb", duckdb="{udf}", evaluate=editing.without_element)
-    define("-(jsonb, text[]) -> jsonb", duckdb="{udf}", evaluate=editing.without_keys)
+    define("-(jsonb, text[]) -> jsonb", duckdb="{udf}", evaluate=editing.without_keys, udf_on_columns=without_keys)
     define("#-(jsonb, text[]) -> jsonb", duckdb="{udf}", evaluate=editing.without_path)
-    for called, change in (("jsonb_set", editing.set_at), ("jsonb_insert", editing.insert_at)):
-        define(f"{called}(jsonb, text[], jsonb) -> jsonb", duckdb="{udf}", evaluate=change)
-        define(f"{called}(jsonb, text[], jsonb, bool) -> jsonb", duckdb="{udf}", evaluate=change)
+    for more in ("", ", bool"):
+        define(f"jsonb_set(jsonb, text[], jsonb{more}) -> jsonb", duckdb="{udf}", evaluate=editing.set_at, udf_on_columns=set_at)
+        define(f"jsonb_insert(jsonb, text[], jsonb{more}) -> jsonb", duckdb="{udf}", evaluate=editing.insert_at)
     for more in ("", ", bool", ", bool, text"):
         define(f"jsonb_set_lax(jsonb, text[], jsonb{more}) -> jsonb", duckdb="{udf}", evaluate=editing.set_at_lax, strict=False)
     for first in ("text", "int4"):

@@ -2,15 +2,16 @@
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import lru_cache
 from typing import Any
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidParameterError, SqlError
 from dsdb.sql.functions.formats import define_formatted, in_iso_style, text_parser, text_printer
 from dsdb.sql.functions.json.access import elements, members
-from dsdb.sql.functions.json.building import PIECES, json_array
+from dsdb.sql.functions.json.building import PIECES, as_jsonb, json_array, jsonb_number
 from dsdb.sql.types.builtin.hstore import from_items, pairs_of
-from dsdb.sql.types.json_text import quoted
+from dsdb.sql.types.json_text import key_order, normalised, quoted
 from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 
@@ -19,6 +20,7 @@ with deferrable_imports():
 
 RECORD_TEST = "jsonb_populate_record_valid"
 JSON_TIME_TYPES = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
+_TEMPLATES_MAX = 256
 
 
 def _json_writer(type_: SqlType) -> Callable[[Any], str]:
@@ -30,13 +32,56 @@ def _json_writer(type_: SqlType) -> Callable[[Any], str]:
         return lambda items: json_array(items, write)
     if type_.name is TypeName.BOOL:
         return lambda value: "true" if value else "false"
+    return _scalar_writer(type_, PIECES[piece_function(type_)])
+
+
+def _jsonb_writer(type_: SqlType) -> Callable[[Any], str]:
+    """Do the same for the text of JSONB.  Only arrays and values with members of their own are parsed again."""
+    if type_.is_row:
+        return row_function(type_, _jsonb_writer, _jsonb_object)
+    if not type_.is_array and piece_function(type_) == "JSON_NUMBER":
+        return _scalar_writer(type_, jsonb_number)
+    write = _json_writer(type_)
+    return write if has_jsonb_piece(type_) else lambda value: normalised(write(value))
+
+
+def _jsonb_of_rows(type_: SqlType, _: SqlType) -> Callable[[Any], str]:
+    write = _jsonb_writer(type_)
+    return lambda value: as_jsonb(write(value))
+
+
+def _scalar_writer(type_: SqlType, piece: Callable[[str], str]) -> Callable[[Any], str]:
     with in_json_style(type_):
-        text_of, piece = text_printer(type_), PIECES[piece_function(type_)]
-    return lambda value: piece(text_of(value))
+        text_of = text_printer(type_)
+    return text_of if piece is str else lambda value: piece(text_of(value))
 
 
 def _json_object(fields: RowFields, pieces: Sequence[str | None]) -> str:
-    return "{" + ",".join([f"{quoted(name)}:{piece or 'null'}" for name, piece in zip(fields.names, pieces)]) + "}"
+    return _template(fields.names, False).format(*[piece or "null" for piece in pieces])
+
+
+def _jsonb_object(fields: RowFields, pieces: Sequence[str | None]) -> str:
+    return _template(fields.names, True).format(*[piece or "null" for piece in pieces])
+
+
+@lru_cache(_TEMPLATES_MAX)
+def _template(names: tuple[str, ...], is_jsonb: bool) -> str:
+    """Return the format string of an object, which takes the value for each name."""
+    keys = [quoted(name).replace("{", "{{").replace("}", "}}") for name in names]
+    if is_jsonb:
+        return "{{" + ", ".join([f"{keys[at]}: {{{at}}}" for at in jsonb_order(names)]) + "}}"
+    return "{{" + ",".join([f"{key}:{{}}" for key in keys]) + "}}"
+
+
+def jsonb_order(keys: Sequence[str]) -> list[int]:
+    """Return the places of the keys that JSONB keeps, in its order."""
+    places = {key: at for at, key in enumerate(keys)}
+    return [places[key] for key in sorted(places, key=key_order)]
+
+
+def has_jsonb_piece(type_: SqlType) -> bool:
+    """Tell whether the JSON text of each value of a type, which is no row, is also its JSONB text."""
+    return not type_.is_array and type_.name is not TypeName.JSON and piece_function(type_) in ("", "JSON_STRING", "JSON_TIME")
 
 
 def in_json_style(type_: SqlType) -> AbstractContextManager[None]:
@@ -109,6 +154,7 @@ def _row_of_hstore(_: SqlType, result: SqlType) -> Callable[[Any], Any]:
 
 
 define_formatted("ROW_JSON", lambda type_, _: _json_writer(type_))
+define_formatted("ROW_JSONB", _jsonb_of_rows, since=7)
 define_formatted("ROWS_OF_JSON", _rows_of_json)
 define_formatted("HSTORE_OF_ROW", _hstore_of_row)
 define_formatted("ROW_OF_HSTORE", _row_of_hstore)

@@ -15,10 +15,12 @@ from bench import scans
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.runtime import python_functions
 from dsdb.sql.errors import SqlError
+from dsdb.sql.functions.json import column_edits, editing
 from dsdb.sql.functions.json.columns import as_jsonb
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import quoted_text
+from dsdb.sql.types.json_text import jsonb_text, value_of
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, TIMESTAMP_INFINITY
 from dsdb.sql.types.times.time_format import parse_timestamp
 from dsdb.sql.types.times.time_zone import time_zone
@@ -294,6 +296,36 @@ def test_column_forms_of_plain_decimals() -> None:
         _check_column_form(f"plain {name}(numeric)", positive)
     _check_column_form("plain exp(numeric)", small)
     _check_column_form("plain power(numeric,numeric)", positive, small)
+
+
+def test_column_forms_of_changes_of_jsonb() -> None:
+    chance = random.Random(1)
+    keys = ["a", "b", "bb", "é", "", 'q"\n', "0", "long key"]
+
+    def value(depth: int) -> Any:
+        if depth:
+            return {key: value(depth - 1) for key in chance.sample(keys, chance.randrange(len(keys)))}
+        return chance.choice([None, True, -7, Decimal("1.50"), "x, \\ é", [], [1, {"bb": 2, "c": {}}]])
+
+    def texts(depth: int) -> list[str | None]:
+        return [None if chance.random() < 0.1 else jsonb_text(value(depth)) for _ in range(300)]
+
+    _check_column_form("||(jsonb,jsonb)", lefts := texts(2), rights := texts(1))
+    for left, right in zip(filter(None, lefts), filter(None, rights)):
+        assert editing.joined(left, right) == jsonb_text(value_of(left) | value_of(right))
+        assert editing.set_at(left, ["é"], right) == jsonb_text(value_of(left) | {"é": value_of(right)})
+    for key in keys:
+        _check_column_form("-(jsonb,text)", texts(1), [key] * 300)
+        _check_column_form("-(jsonb,text[])", texts(1), [(key, "b")] * 300)
+        for path in ((key,), ("b", key), (key, "0", "é")):
+            _check_column_form("jsonb_set(jsonb,text[],jsonb)", texts(len(path)), [path] * 300, texts(0))
+            _check_column_form("jsonb_set(jsonb,text[],jsonb,bool)", texts(len(path)), [path] * 300, texts(0), [False] * 300)
+    objects, others = (pa.array(['{"a": {}}'] * 99 + [last]) for last in ('{"a": [1]}', "[1]"))
+    assert column_edits.joined(objects, others) is None
+    assert column_edits.without_keys(others, pa.array(["a"] * 100)) is None
+    assert column_edits.without_keys(objects, pa.array(["a"] * 99 + ["b"])) is None
+    for path in (["a", "0"], [None], []):
+        assert column_edits.set_at(objects, pa.array([path] * 100, pa.list_(pa.string())), objects) is None
 
 
 def test_the_column_form_of_the_cast_to_jsonb() -> None:
