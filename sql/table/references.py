@@ -456,12 +456,14 @@ class TableReferences:
         await referred_keys(reference, rows.filter(pc.invert(is_whole)) if reference.foreign_key.is_full else rows[:0])
         return bool(is_whole.true_count)
 
-    def note_removed_rows(self, olds: pa.RecordBatch, news: pa.RecordBatch | None, positions: Set[int], changed: ChangedKeys) -> None:
-        """Note the keys that Arrow rows lose.  positions: of the columns that may differ."""
+    def note_removed_rows(
+        self, olds: pa.RecordBatch, news: pa.RecordBatch | None, positions: Set[int], changed: ChangedKeys, *, is_move: bool = False
+    ) -> None:
+        """Note the keys that Arrow rows lose.  positions: of the columns that may differ; is_move: as for `note_removed`."""
         changed.has_unknown_children |= self._has_unknown_children
         for reference in self._children:
             referenced = reference.parent_positions
-            if news is None:
+            if news is None or (is_move and reference.tree is None):
                 before, after = changed.keep(olds, referenced), None
             elif not positions.isdisjoint(referenced) and (moves := differing(olds, news, referenced)).true_count:
                 before, after = (changed.keep(only_columns(rows, referenced).filter(moves), referenced) for rows in (olds, news))

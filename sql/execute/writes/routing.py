@@ -7,7 +7,7 @@
 
 The write to a leaf is bound and compiled when the first row comes to it (`late_writes`).
 The column form keeps the batches in a spool, sorted by leaf, and writes one leaf after another when all have come.  So its memory does not
-grow with the leaves, and each gets few and large blocks.
+grow with the leaves, and each gets few and large blocks.  A row that moves is kept twice, for its DELETE and for its INSERT.
 
 Invariants:
 - Each leaf that a run writes has a `Writing` of its own, a *part* of the statement's.
@@ -15,9 +15,9 @@ Invariants:
 - Rows come back in the order in which they were given.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import compress
+from itertools import compress, islice
 from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
@@ -37,7 +37,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Phase, Rows, WriteSteps
-from dsdb.sql.execute.writes.writing import MOVING, Writing
+from dsdb.sql.execute.writes.writing import LeafTurn, Writing
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -194,18 +194,22 @@ class Route(ColumnStep):
         return made
 
     async def _routed(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        groups: dict[int, list[int]] = {}
-        for at, row in enumerate(olds or rows):
-            groups.setdefault(self._keys.leaf_of(row if olds else within_bounds(self._write, row)).table_id, []).append(at)
         made: dict[int, Row] = {}
-        for table_id, places in groups.items():
-            leaf = self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution)
+        for leaf, places in self._by_leaf(olds or map(partial(within_bounds, self._write), rows), writing):
             own_olds, own = [leaf.row_of(olds[at]) for at in places] if olds else [], [leaf.row_of(rows[at]) for at in places]
             if self._may_move:
                 made.update(zip(places, await self._updated(leaf, own_olds, own, writing)))
             else:
                 made.update(zip(places, await self._in_leaf(leaf, self._command, own_olds, own, writing)))
         return [made[at] for at in sorted(made)]
+
+    def _by_leaf(self, rows: Iterable[Row], writing: Writing) -> Iterator[tuple[Leaf[Any], list[int]]]:
+        """Yield each leaf of some rows of the partitioned table, with the places of its rows."""
+        groups: dict[int, list[int]] = {}
+        for at, row in enumerate(rows):
+            groups.setdefault(self._keys.leaf_of(row).table_id, []).append(at)
+        for table_id, places in groups.items():
+            yield self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution), places
 
     async def _in_leaf(self, leaf: Leaf[Any], command: str, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         """Run all steps of a command in a leaf.  Return rows of the partitioned table."""
@@ -227,23 +231,28 @@ class Route(ColumnStep):
         rows = await complete.rows(olds, rows, part := leaf.part_of(writing))
         staying = [stays(self._leaves, leaf, row) for row in rows]
         kept = iter(await self._finished(leaf, rest, list(compress(olds, staying)), list(compress(rows, staying)), part))
-        made: list[Row] = []
-        for old, row, is_staying in zip(olds, rows, staying):
-            if is_staying:
-                made.append(next(kept))
-                continue
-            whole = within_bounds(self._write, leaf.whole_row(row))
-            # A trigger may skip the DELETE.
-            if await self._in_leaf(leaf, DELETE, (old,), (row,), writing):
-                other = self._leaves.of(self._keys.leaf_of(whole), writing.run.execution)
-                made += await self._in_leaf(other, INSERT, (), (other.row_of(whole),), writing)
-        return made
+        if all(staying):
+            return list(kept)
+        leaving = [not is_staying for is_staying in staying]
+        moved = iter(await self._moved(leaf, list(compress(olds, leaving)), list(compress(rows, leaving)), writing))
+        # A trigger may skip a row, but then there is only one.
+        return [row for is_staying in staying for row in islice(kept if is_staying else moved, 1)]
+
+    async def _moved(self, leaf: Leaf[Any], olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        """Delete rows from a leaf, and insert their new versions in other leaves."""
+        wholes = [within_bounds(self._write, leaf.whole_row(row)) for row in rows]
+        if not await self._in_leaf(leaf, DELETE, olds, rows, writing):
+            return ()
+        made: dict[int, Row] = {}
+        for other, places in self._by_leaf(wholes, writing):
+            made.update(zip(places, await self._in_leaf(other, INSERT, (), [other.row_of(wholes[at]) for at in places], writing)))
+        return [made[at] for at in sorted(made)]
 
     # ---- Columns ----
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         """Find the leaves of a batch.  Within `Writing.by_columns`, keep it for them."""
-        found = await self._descended(self._keys, rows if olds is None else olds, writing)
+        found = news = await self._descended(self._keys, rows if olds is None else olds, writing)
         if self._command == INSERT or self._may_move:
             news = found if olds is None else await self._descended(self._keys, rows, writing)
             is_lost, bounds = np.isin(news, list(self._keys.tree.levels)), self._write.bounds
@@ -251,10 +260,16 @@ class Route(ColumnStep):
                 is_lost |= await self._descended(bounds, rows, writing) != self._write.table.table_id
             for row in datum_rows(self._write.target.rows.layout.columns, rows.filter(is_lost)[:1]):
                 self._keys.leaf_of(within_bounds(self._write, row))
-            found = np.where(found == news, found, MOVING)
         if writing.spooled is not None:
-            arrays = [*(() if olds is None else olds.columns), *(() if self._command == DELETE else rows.columns)]
-            await writing.spooled.add(self._write_spooled, arrays, found)
+            arrays, moves = [*(() if olds is None else olds.columns), *(() if self._command == DELETE else rows.columns)], found != news
+            for write, own_turn, columns, leaf_ids, chosen in (
+                (self._write_leaving, LeafTurn.LEAVING, arrays, found, moves),
+                (self._write_staying, LeafTurn.STAYING, arrays, found, ~moves),
+                (self._write_arriving, LeafTurn.ARRIVING, rows.columns, news, moves),
+            ):
+                if chosen.any():
+                    own = columns if chosen.all() else [array.filter(pa.array(chosen)) for array in columns]
+                    await writing.spooled.add(write, own_turn, own, leaf_ids[chosen])
             writing.count += rows.num_rows
         return rows
 
@@ -263,25 +278,37 @@ class Route(ColumnStep):
         values = ColumnValues([rule.bound for rule in keys.rules], columns, [rule.compiled for rule in keys.rules])
         return await descended(keys.tree, await values.of(rows, writing.run), self._write.table.table_id if keys is not self._keys else 0)
 
-    async def _write_spooled(self, table_id: int, rows: pa.Table, writing: Writing) -> None:
-        """Write all rows of one leaf.  Those of an UPDATE have the old columns before the new ones."""
-        width, has_olds = len(self._write.names), self._command != INSERT
-        leaf = None if table_id == MOVING else self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution)
+    async def _write_staying(self, table_id: int, rows: pa.Table, writing: Writing) -> None:
+        await self._write_spooled(self._command, table_id, rows, writing)
+
+    async def _write_leaving(self, table_id: int, rows: pa.Table, writing: Writing) -> None:
+        await self._write_spooled(DELETE, table_id, rows, writing)
+
+    async def _write_arriving(self, table_id: int, rows: pa.Table, writing: Writing) -> None:
+        await self._write_spooled(INSERT, table_id, rows, writing)
+
+    async def _write_spooled(self, command: str, table_id: int, rows: pa.Table, writing: Writing) -> None:
+        """Write all rows of one leaf.  Those that an UPDATE changes or deletes have the old columns before the new ones."""
+        width, has_olds = len(self._write.names), command != INSERT
+        leaf = self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution)
+        part, own, steps = leaf.part_of(writing), leaf.compiled.write.target.rows, leaf.steps(self._number, command)
+        # Foreign keys see the new version of a row that leaves, with its generated columns.
+        listed = (leaf.steps(self._number, UPDATE)[0], *steps) if (self._command, command) == (UPDATE, DELETE) else steps
         is_many = rows.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX or rows.nbytes > bulk_limits.BLOCK_BYTES_MIN
-        if leaf is not None and is_many and all(each.has_columns for each in leaf.steps(self._number, self._command)):
-            part, own = leaf.part_of(writing), leaf.compiled.write.target.rows
-            if not part.is_disturbed:
-                async with part.by_columns(deletes=self._command == DELETE):
-                    for batch in batches_of(rows):
-                        olds = table_batch(own, leaf.row_of(batch.columns)) if has_olds else None
-                        made = table_batch(own, leaf.row_of(batch.columns[-width:]))
-                        for steps in leaf.steps(self._number, self._command):
-                            made = await steps.columns(olds, made, part)
-                return
+        if is_many and all(each.has_columns for each in listed) and not part.is_disturbed:
+            async with part.by_columns(deletes=command == DELETE):
+                for batch in batches_of(rows):
+                    olds = table_batch(own, leaf.row_of(batch.columns)) if has_olds else None
+                    made = table_batch(own, leaf.row_of(batch.columns[-width:]))
+                    for each in listed:
+                        made = await each.columns(olds, made, part)
+            return
         layouts = self._write.target.rows.layout.columns * (rows.num_columns // width)
         for batch in batches_of(rows):
             for some in slices(range(batch.num_rows), len(layouts)):
                 both = list(datum_rows(layouts, batch[some.start : some.stop]))
-                await self._routed([row[:width] for row in both] if has_olds else (), [row[-width:] for row in both], writing)
+                old_rows, new_rows = [leaf.row_of(row) for row in both] if has_olds else (), [leaf.row_of(row[-width:]) for row in both]
+                for each in listed:
+                    new_rows = list(await each.rows(old_rows, new_rows, part))
                 await turn()
-            await writing.store()
+            await part.store()

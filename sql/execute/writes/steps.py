@@ -433,7 +433,7 @@ class _ForeignKeys(ColumnStep):
 
     def __init__(self, references: TableReferences, command: str, changeable: Collection[int], *, is_move: bool) -> None:
         self._references, self._command, self._changeable = references, command, changeable
-        self._is_move, self.has_columns = is_move, not is_move
+        self._is_move = is_move
         # An update of a referenced key changes a unique key, which `_Store` tells.
         self.joins_runs = command != DELETE or not references.has_children
 
@@ -464,14 +464,14 @@ class _ForeignKeys(ColumnStep):
         return rows
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
-        news = None if self._command == DELETE else rows
+        news = None if self._command == DELETE and not self._is_move else rows
         positions, changed = writing.positions, writing.changed_keys
         for reference in () if self._command == DELETE else self._references.parents:
             may_differ = olds is None or not positions.isdisjoint(reference.child_positions)
             if may_differ and await self._references.note_referred(reference, olds, rows, changed):
                 writing.run.execution.session.locks.of_transaction[checking_lock(reference.parent)] = None
         if olds is not None:
-            self._references.note_removed_rows(olds, news, positions, changed)
+            self._references.note_removed_rows(olds, news, positions, changed, is_move=self._is_move)
         return rows
 
 

@@ -17,6 +17,7 @@ Invariants:
   since the source was read, the write fails with 27000.
 """
 
+import enum
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence, Set
 from contextlib import ExitStack, asynccontextmanager, contextmanager
@@ -51,9 +52,6 @@ from dsdb.storage.encoding import references
 with deferrable_imports():
     from dsdb.sql.table.detaching import detach_writes
 
-MOVING = 0
-"""Replaces the id of a leaf for the rows that an UPDATE moves to another leaf."""
-
 _WriteLeaf: TypeAlias = "Callable[[int, pa.Table, Writing], Awaitable[None]]"
 """Takes the id of a leaf, and all its rows."""
 
@@ -65,6 +63,14 @@ class _StoreError(Exception):
         self.error = error
 
 
+class LeafTurn(enum.IntEnum):
+    """The order in which spooled rows are written, so that each finds the unique keys that others give up."""
+
+    LEAVING = enum.auto()
+    STAYING = enum.auto()
+    ARRIVING = enum.auto()
+
+
 class Spooled:
     """The batches of a write to a partitioned table, by their step and their leaf.  files: closes their files."""
 
@@ -72,10 +78,11 @@ class Spooled:
         self._spool, self._files = spool, files
         self._kept: dict[_WriteLeaf, tuple[SpoolPart, dict[int, list[slice]]]] = {}
         """For each step its rows, and where those of each leaf are."""
-        self._counts = Counter[_WriteLeaf]()
+        self._counts, self._turns = Counter[_WriteLeaf](), dict[_WriteLeaf, LeafTurn]()
 
-    async def add(self, write: _WriteLeaf, arrays: Sequence[pa.Array], leaf_ids: Numbers) -> None:
+    async def add(self, write: _WriteLeaf, own_turn: LeafTurn, arrays: Sequence[pa.Array], leaf_ids: Numbers) -> None:
         """Keep a batch, given the leaf of each row."""
+        self._turns[write] = own_turn
         batch = pa.record_batch(arrays, names=list(map(str, range(len(arrays)))))
         if write not in self._kept:
             self._kept[write] = self._files.enter_context(self._spool.part(batch.schema)), {}
@@ -86,10 +93,11 @@ class Spooled:
             self._counts[write] += count
 
     async def finish(self, writing: "Writing") -> None:
-        """Write all rows.  Those that move come last, so that they find the unique keys which the others have given up."""
-        for write, (part, pieces) in self._kept.items():
+        """Write all rows."""
+        for write in sorted(self._kept, key=self._turns.__getitem__):
+            part, pieces = self._kept[write]
             table = part.table()
-            for table_id in sorted(pieces, key=lambda number: (number == MOVING, number)):
+            for table_id in sorted(pieces):
                 await write(table_id, pa.concat_tables([table[piece] for piece in pieces[table_id]]), writing)
 
 
