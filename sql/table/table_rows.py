@@ -316,7 +316,11 @@ class TableRows:
 
     def keys_of(self, arrays: Sequence[pa.Array]) -> list[bytes]:
         """Return what `key_of` returns for many rows.  arrays: one for each column of the key.  Raises the same errors."""
-        return list(PackedKeys(self._key_array(arrays, ())))
+        return list(PackedKeys(self.key_array(arrays)))
+
+    def key_array(self, arrays: Sequence[pa.Array]) -> pa.Array:
+        """Return the same as an Arrow array."""
+        return self._key_array(arrays, ())
 
     def _key_array(self, arrays: Sequence[pa.Array], suffix: Sequence[pa.Array]) -> pa.Array:
         """suffix: the columns that end a key with a NULL."""

@@ -7,6 +7,7 @@ Invariants:
 - In every state that a transaction reads, even if it fails, each slot has the sum of the log.  A slot of `bins` has exactly one row.
 - An acknowledged transaction is in the log, and a failed one is not.
 - Rows of `bins` have two large values: one never changes, and the other follows the amount.
+- Each slot has a row of `crates`, which follows its shelf to other keys, and has the sum of the log too.
 - Indexes match their tables.
 """
 
@@ -27,7 +28,7 @@ from tests.sim.sql_clients import OnSomeHost, Session
 
 BULK = "bulk"
 """Kind of client."""
-SLOTS = 24
+SLOTS, SHELVES = 24, 4
 _PADDING = "repeat('x', 60)"
 _LABEL = f"slot || {_PADDING}"
 _ADD = f"n = n + {{amount}}, spelled = {_PADDING} || (n + {{amount}})"
@@ -37,6 +38,11 @@ BULK_TABLES = {
         "CREATE INDEX ON bins (n)",
         f"INSERT INTO bins SELECT slot, slot, 0, {_LABEL}, {_PADDING} || 0 FROM generate_series(0, {SLOTS - 1}) AS slot",
         "CREATE TABLE sales (slot INT PRIMARY KEY, n INT NOT NULL)",
+        "CREATE TABLE shelves (id INT PRIMARY KEY, number INT NOT NULL)",
+        f"INSERT INTO shelves SELECT g, g FROM generate_series(0, {SHELVES - 1}) AS g",
+        "CREATE TABLE crates (slot INT PRIMARY KEY, shelf INT NOT NULL REFERENCES shelves ON UPDATE CASCADE, n INT NOT NULL)",
+        "CREATE INDEX ON crates (shelf)",
+        f"INSERT INTO crates SELECT slot, slot % {SHELVES}, 0 FROM generate_series(0, {SLOTS - 1}) AS slot",
         "CREATE TABLE bulk_log (number INT PRIMARY KEY, name TEXT, low INT, high INT, amount INT)",
         f"ALTER TABLE bins SPLIT AT VALUES ({SLOTS // 2})",
     )
@@ -47,12 +53,14 @@ ADDING = (
     ("bins", f"UPDATE bins SET {_ADD} WHERE {_SLOTS}"),
     ("bins", f"UPDATE bins SET {_ADD}, id = (id + {SLOTS}) % {2 * SLOTS} WHERE {_SLOTS}"),
     ("sales", f"INSERT INTO sales {_SERIES} ON CONFLICT (slot) DO UPDATE SET n = sales.n + excluded.n"),
+    ("crates", f"UPDATE crates SET n = n + {{amount}} WHERE {_SLOTS}"),
 )
 """Tables, and statements that add an amount to their slots."""
 NEUTRAL = (
     "DELETE FROM sales WHERE n = 0",
     f"UPDATE bins SET id = (id + {SLOTS}) % {2 * SLOTS} WHERE {_SLOTS}",
     f"WITH gone AS (DELETE FROM bins WHERE {_SLOTS} RETURNING *) INSERT INTO bins SELECT * FROM gone",
+    f"UPDATE shelves SET id = id + {SHELVES} WHERE number IN ({{low}} % {SHELVES}, {{high}} % {SHELVES})",
 )
 """Statements that change no amount."""
 LEVELS = ("SERIALIZABLE", "REPEATABLE READ", "READ COMMITTED")
@@ -128,10 +136,10 @@ class BulkClients:
         known, session = list(self._is_logged), Session(node, statement_s=60)
         try:
             await session.run("BEGIN")
-            bins, sales, log = await _read(session)
+            bins, crates, sales, log = await _read(session)
         finally:
             await session.end()
-        _check(bins, sales, log)
+        _check(bins, crates, sales, log)
         logged = {row[0] for row in log}
         if wrong := [number for number, is_logged in enumerate(known) if is_logged is not None and is_logged != (number in logged)]:
             raise Violation(f"the log differs from the outcomes of transactions: {wrong}")
@@ -146,17 +154,19 @@ class BulkClients:
 Rows = list[tuple]
 
 
-async def _read(session: Session) -> tuple[Rows, Rows, Rows]:
+async def _read(session: Session) -> tuple[Rows, Rows, Rows, Rows]:
     bins = await session.run(f"SELECT slot, CASE WHEN label = {_LABEL} AND spelled = {_PADDING} || n THEN n END FROM bins")
     sales = await session.run("SELECT slot, n FROM sales")
-    return bins, sales, await session.run("SELECT * FROM bulk_log")
+    crates = await session.run("SELECT slot, n FROM crates JOIN shelves ON id = shelf")
+    return bins, crates, sales, await session.run("SELECT * FROM bulk_log")
 
 
-def _check(bins: Rows, sales: Rows, log: Rows) -> None:
+def _check(bins: Rows, crates: Rows, sales: Rows, log: Rows) -> None:
     sums = Counter[tuple[str, int]]()
     for _, name, low, high, amount in log:
         sums.update({(name, slot): amount for slot in range(low, high + 1)})
-    if sorted(bins) != [(slot, sums["bins", slot]) for slot in range(SLOTS)]:
-        raise Violation(f"bins differ from the sums of the log: {[sorted(bins), log]}")
+    for name, rows in (("bins", bins), ("crates", crates)):
+        if sorted(rows) != [(slot, sums[name, slot]) for slot in range(SLOTS)]:
+            raise Violation(f"{name} differ from the sums of the log: {[sorted(rows), log]}")
     if sorted(row for row in sales if row[1]) != [(slot, sums["sales", slot]) for slot in range(SLOTS) if sums["sales", slot]]:
         raise Violation(f"sales differ from the sums of the log: {[sorted(sales), log]}")

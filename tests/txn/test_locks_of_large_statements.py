@@ -171,6 +171,46 @@ def test_a_large_statement_and_small_writers_wait_for_each_other() -> None:
     on_nodes(body)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ"])
+def test_a_large_cascade_waits_for_the_writers_of_its_rows_and_for_no_others(level: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 2)
+
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        nodes, outcomes = Nodes(cluster), dict[str, list[str]]()
+
+        async def run(session: str, *statements: str) -> None:
+            outcomes[session] = [await nodes.run(session, text) for text in statements]
+
+        await run(
+            "a",
+            "CREATE TABLE p (id int PRIMARY KEY)",
+            "CREATE TABLE c (id int PRIMARY KEY, p int REFERENCES p ON DELETE SET NULL, n int)",
+            "CREATE INDEX ON c (p)",
+            "INSERT INTO p SELECT generate_series(0, 5)",
+            "INSERT INTO c SELECT i, i % 6, 0 FROM generate_series(1, 60) i",
+        )
+        # Other rows change between the searched keys and between the found rows.  A new reference waits, and finds no parent.
+        await run("2", f"BEGIN ISOLATION LEVEL {level}", "DELETE FROM p WHERE id IN (0, 2)")
+        await run("1", "UPDATE c SET n = 1 WHERE id = 31", "INSERT INTO c VALUES (61, 1, 0)")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run, "3", "INSERT INTO c VALUES (62, 2, 0)")
+            await trio.sleep(1)
+            await run("2", "COMMIT")
+        assert (outcomes["2"], outcomes["3"]) == (["COMMIT"], ["23503"])
+        # One of its rows leaves, and one changes, while it waits for them.
+        await run("1", "BEGIN", "UPDATE c SET p = 5 WHERE id = 9", "UPDATE c SET n = 10 WHERE id = 15")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run, "2", f"BEGIN ISOLATION LEVEL {level}", "DELETE FROM p WHERE id = 3", "COMMIT")
+            await trio.sleep(1)
+            await run("1", "COMMIT")
+        await run("a", "SELECT count(*) FROM c WHERE p IS NULL", "SELECT sum(n)::int FROM c", "SELECT p FROM c WHERE id = 9")
+        assert (outcomes["2"][1], outcomes["a"]) == ("DELETE 1", ["29", "11", "5"])
+
+    on_nodes(body)
+
+
 def test_a_repeated_search_locks_the_new_rows_of_a_partitioned_table(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(source_rows, "FOUND_ROWS_LOCKED_MAX", 0)
 

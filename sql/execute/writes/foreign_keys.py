@@ -7,7 +7,7 @@
 
 The actions write in the statement's transaction, as statements on the children would.  As in PostgreSQL, foreign keys to one table take
 their turns in the order of their creation, so NO ACTION may refuse what a later CASCADE would have solved.  A write of Arrow columns
-notes its keys as columns, and many removed ones are joined with the child (`many_references`).
+notes its keys as columns, and an action on many rows changes them as columns (`many_references`).
 
 Invariants:
 - An action is bound and runs as the owner of its child.  Only its AFTER triggers run as the statement's user.
@@ -20,7 +20,7 @@ Invariants:
 - After SKIP LOCKED, a serializable transaction too waits for a referring row before it reports it.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 
@@ -47,9 +47,10 @@ from dsdb.sql.execute.writes.many_references import (
     hold_keys,
     is_worth_a_join,
     parts_of_removed,
+    read_children,
     single_keys,
 )
-from dsdb.sql.execute.writes.referring_rows import KEYS_READ_MAX, referring_rows, search_together
+from dsdb.sql.execute.writes.referring_rows import KEYS_READ_MAX, UnreadRows, referring_rows, search_together
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
@@ -471,7 +472,14 @@ class _Action:
         """Change the rows that refer to removed keys."""
         writing = await self._begin(execution)
         strength = execution.write_strength(deletes=self._deletes)
-        found = await referring_rows(reference).of_removed(keys, execution, None, strength, self._reading, candidates)
+        search = referring_rows(reference)
+        if self._steps.has_columns:
+            found = await search.to_change(keys, execution, strength, self._reading, candidates)
+        else:
+            found = await search.of_removed(keys, execution, None, strength, self._reading, candidates)
+        if isinstance(found, UnreadRows):
+            await self._by_columns(read_children(reference, keys, found, self._carried, execution), writing)
+            return
         for olds in (found,) if isinstance(found, list) else found.parts():
             if writing.claimed:
                 # A later row may free one of these unique keys, so all are stored together.
@@ -483,6 +491,16 @@ class _Action:
             else:
                 for part in slices(olds, len(reference.child.columns)):
                     await self._steps.all_rows(part, [_with_new_key(reference, old, keys) for old in part], writing)
+        await writing.finish()
+
+    async def _by_columns(self, batches: AsyncGenerator[pa.RecordBatch, None], writing: Writing) -> None:
+        child = writing.writer.rows
+        async with writing.by_columns(deletes=self._deletes), aclosing(batches):
+            async for batch in batches:
+                await self._steps.columns(table_batch(child, batch.columns[: len(child.table.columns)]), batch, writing)
+                # The next batch may have to be read.
+                assert writing.changes is not None, "the child is a leaf"
+                await writing.changes.wait_for_blocks()
         await writing.finish()
 
     async def run_in_leaves(self, lost: Mapping[Reference, Mapping[bytes, RemovedKey]], execution: Execution) -> None:

@@ -1,37 +1,46 @@
-"""Finds the rows that refer to many removed keys by a join.  Keys that need further checks go to `foreign_keys`, as single keys.
+"""Reads many rows that refer to removed keys as Arrow columns.  Keys that need further checks go to `foreign_keys`, as single keys.
 
-    removed keys ─▶ join them with one scan of the child ─┬─ NO ACTION, RESTRICT ───────▶ the keys that rows refer to
-                                                          └─ CASCADE, SET NULL ─────────▶ these rows
+    many removed keys ─▶ join them with one scan of the child ─┬─ NO ACTION, RESTRICT ───────▶ the keys that rows refer to
+                                                               └─ CASCADE, SET NULL ─────────▶ these rows
+    single keys ─▶ the search of `referring_rows` ─▶ many primary keys ─▶ `read_children` ───▶ these rows
 
 Invariants:
 - A scan reads no more of the child's index than the span from the least removed key to the greatest.
-- Below SERIALIZABLE a join only proves that no row refers to the keys.  Rows that do must be locked one by one.
+- Below SERIALIZABLE a join only proves that no row refers to the keys.  The commit would check its whole span, so an action
+  searches for single keys there, and the commit checks only their entries.
 """
 
-from collections.abc import Sequence
-from contextlib import aclosing
-from functools import partial
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing, nullcontext
+from functools import partial, reduce
+from itertools import islice
 
 import numpy as np
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.writes.referring_rows import referring_rows
+from dsdb.sql.execute.writes.referring_rows import UnreadRows, referring_rows
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.resources.memory_budget import BufferSize, Holding
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.table.column_changes import datum_rows
+from dsdb.sql.table.column_changes import datum_rows, sparse_batch, table_batch
 from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
 from dsdb.sql.table.table_rows import TableRows, rows_of
-from dsdb.storage.batch_sizes import pieces
-from dsdb.storage.encoding.row_arrow import array_to_datums
+from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows, pieces
+from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
 
+with deferrable_imports():
+    import pyarrow.compute as pc
+
 SCANNED_ROWS_PER_KEY = 500
 """A scan reads this many rows in the time that the search for one key in an index takes."""
+SCANNED_ROWS_PER_ROW = 50
+"""The same for whole rows, and for one of them whose key is known."""
 JOINED_BYTES = 64 << 20
 """Rows of the child that are joined with the removed keys at a time."""
 SINGLE_KEYS_BYTES = 64 << 20
@@ -195,3 +204,44 @@ class RemovedJoin:
         if gathered:
             await join()
         return pa.concat_tables(parts) if any(part.num_rows for part in parts) else None
+
+
+async def read_children(
+    reference: Reference, keys: Mapping[bytes, RemovedKey], found: UnreadRows, carried: frozenset[int], execution: Execution
+) -> AsyncGenerator[pa.RecordBatch, None]:
+    """Yield the found rows that refer to removed keys, in the order of the search.  After an update, the new key follows each."""
+    child, parent, rest = rows_of(reference.child), rows_of(reference.parent), iter(found.keys)
+    sizes = BatchRows(PROBE_ROWS, bulk_limits.GATHER_ROWS, bulk_limits.GATHER_BYTES)
+    for part in sizes.of(len(found.keys)):
+        rows = await _rows_at(child, list(islice(rest, part.stop - part.start)), carried, execution)
+        sizes.note(len(rows), rows.nbytes)
+        rows = rows.filter(reduce(pc.and_, [rows.column(at).is_valid() for at in reference.child_positions]))
+        removed = list(map(keys.get, reference.keys_in_child(rows))) if len(rows) else []
+        if not all(removed):
+            rows = rows.filter(pa.array([each is not None for each in removed]))
+        news = [each.new for each in removed if each is not None and each.new is not None]
+        for number, at in enumerate(reference.parent_positions if news else ()):
+            rows = rows.append_column(f"new_{number}", datums_to_arrow(parent.layout.columns[at], [row[at] for row in news]))
+        if len(rows):
+            yield rows
+        await turn()
+
+
+async def _rows_at(table: TableRows, keys: Sequence[bytes], carried: frozenset[int], execution: Execution) -> pa.RecordBatch:
+    """Read the newest rows at some primary keys, in their order.
+
+    Below SERIALIZABLE the reads need no check, because the rows will be written (rule 36).  So a scan may pass the rows between them.
+    """
+    txn, positions, statistics = execution.txn, range(len(table.table.columns)), execution.services.statistics.of(table.table)
+    is_dense = execution.is_weak and (statistics is None or statistics.rows <= len(keys) * SCANNED_ROWS_PER_ROW)
+    spans = [Span(min(keys), key_after(max(keys)))] if is_dense else [Span(key, key_after(key)) for key in sorted(keys)]
+    scan = table.scan(positions, [f"c{at}" for at in positions], spans=tuple(spans), carried=carried)
+    wanted, batches, places = pa.array(keys, pa.large_binary()), list[pa.RecordBatch](), list[pa.Array]()
+    with txn.checked(), txn.unrecorded() if execution.is_weak else nullcontext():
+        async with aclosing(execution.services.runner.run(LeafStage(scan=scan), txn)) as scanned:  # type: ignore[type-var]
+            async for batch in scanned:
+                own = pc.index_in(table.key_array([batch.column(at) for at in table.key_positions]), value_set=wanted)
+                batches.append(table_batch(table, batch.filter(own.is_valid()).columns))
+                places.append(own.drop_null())
+                await turn()
+    return pa.concat_batches(batches).take(pc.sort_indices(pa.concat_arrays(places))) if batches else sparse_batch(table, (), ())

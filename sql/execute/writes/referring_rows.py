@@ -2,16 +2,19 @@
 
     keys ─▶ their spans in an index of the child, or else a scan of the table ─▶ primary keys ─▶ lock and read ─▶ test each row
 
+An action that has column forms gets many rows as their primary keys, and reads them as Arrow columns (`many_references.read_children`).
+
 Invariants:
 - The commit checks the last search at every level.  Below SERIALIZABLE, a search whose rows had to be waited for is undone and repeated.
 
 Not here: what becomes of these rows (`foreign_keys`), and the search for many keys (`many_references`).
 """
 
+import math
 from collections.abc import AsyncGenerator, Awaitable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from itertools import chain, islice, takewhile
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
@@ -19,6 +22,8 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
 from dsdb.sql.execute.writes.touched_keys import TouchedKeys
@@ -26,7 +31,6 @@ from dsdb.sql.locks.lock_rows import Lock, table_lock
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import Isolation, LockStrength, SpanScan, StatementRetryError, Transaction
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
-from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.index_table import index_table, row_key_bytes
@@ -121,6 +125,12 @@ class KeptRows:
             yield [self._decode(value) for value in batch()["value"].to_pylist()]
 
 
+class UnreadRows(NamedTuple):
+    """The primary keys of many rows, among which are all that refer to some keys.  Below SERIALIZABLE they are locked."""
+
+    keys: list[bytes] | KeptKeys
+
+
 def checking_lock(table: TableDescriptor) -> Lock:
     """Return the lock on a table that the checks of foreign keys read.  The statement takes it at its end."""
     return table_lock(table, LockMode.ROW_SHARE, is_implicit=True)
@@ -143,6 +153,9 @@ class ReferringRows:
         """The child's index that finds the rows, as a table, and the places of its first columns in the parent's index."""
         self._is_exact = len(self.order) == len(reference.child_positions)
         """Whether all rows in a span of it refer to its values."""
+        types = [child.columns[at].type for at in reference.child_positions]
+        self._is_narrow = self._is_exact or (self.index is None and reference.is_alike and len(types) == 1 and is_exact(types[0]))
+        """Whether the same holds for its candidates, which a scan of the table filters by one column."""
         self._in_order, self._counter = picker(self.order), ScanCounter(child, () if self.index is None else [self.index.table.primary])
         within = {column.column_id: at for at, column in enumerate((self.index or self._rows).table.columns)}
         self._key_positions = [within[part.column_id] for part in child.primary.columns]
@@ -167,6 +180,18 @@ class ReferringRows:
         values = [self._reference.parent_values(removed.old) for removed in keys.values()]
         return self.find(keys, values, execution, rows_max, strength, reading, candidates)
 
+    async def to_change(
+        self,
+        keys: Mapping[bytes, RemovedKey],
+        execution: Execution,
+        strength: LockStrength,
+        reading: RowReading,
+        candidates: list[bytes] | None,
+    ) -> list[Row] | KeptRows | UnreadRows:
+        """Do the same, but leave many rows unread, unless the search also finds many that refer to other keys."""
+        values = [self._reference.parent_values(removed.old) for removed in keys.values()]
+        return await self._find(keys, values, execution, None, strength, reading, candidates, may_leave_unread=self._is_narrow)
+
     async def find(
         self,
         keys: Container[object],
@@ -182,13 +207,32 @@ class ReferringRows:
         values: of each key, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed;
         reading: by default, the rows have placeholders for all large values but those of the foreign key; candidates: of `search_together`.
         """
+        found = await self._find(keys, values, execution, rows_max, strength, reading or self._for_checks, candidates)
+        assert not isinstance(found, UnreadRows), "it has not allowed that"
+        return found
+
+    async def _find(
+        self,
+        keys: Container[object],
+        values: Sequence[Row],
+        execution: Execution,
+        rows_max: int | None,
+        strength: LockStrength,
+        reading: RowReading,
+        candidates: list[bytes] | None,
+        *,
+        may_leave_unread: bool = False,
+    ) -> list[Row] | KeptRows | UnreadRows:
         if not values:
             return []
-        txn, changes, reading = execution.txn, strength is not LockStrength.KEY_SHARE, reading or self._for_checks
+        txn, changes = execution.txn, strength is not LockStrength.KEY_SHARE
+        read_max = bulk_limits.ROWS_ONE_BY_ONE_MAX if may_leave_unread else math.inf
         if not execution.is_weak:
             row_keys, stored = (
                 await self._candidates(values, execution, rows_max, reading.wanted) if candidates is None else (candidates, [])
             )
+            if len(row_keys) > read_max:
+                return UnreadRows(row_keys)
             if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
                 stored = await execution.get_for_update([*row_keys], reading.wanted)
             return await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
@@ -200,7 +244,13 @@ class ReferringRows:
                 with txn.checked():
                     row_keys, stored = await self._candidates(values, execution, rows_max, reading.wanted)
                     is_read_by_locks = read_ts is not None and self._is_exact and not locked and 0 < len(row_keys) <= KEYS_READ_MAX
-                    rows = [] if is_read_by_locks else await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
+                    is_read_later = is_read_by_locks or len(row_keys) > read_max
+                    rows = [] if is_read_later else await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
+                if len(row_keys) > read_max:
+                    if await _lock_unchanged(row_keys, strength, execution):
+                        return UnreadRows(row_keys)
+                    txn.rollback_to(mark)
+                    continue
                 if is_read_by_locks:
                     new = row_keys
                 else:
@@ -312,16 +362,22 @@ class ReferringRows:
         columns, width = [index.table.columns[at] for at in positions], len(self._key_positions)
         wanted = [_arrow_values(column, some) for column, some in zip(columns[width:], zip(*values))]
         scan = index.scan(positions, [f"c{at}" for at in range(len(columns))], spans=None if spans is None else tuple(spans), limit=limit)
-        results, found = [ResultColumn(column.name, column.type) for column in columns[:width]], KeptKeys()
+        found = KeptKeys()
         async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 for at, some in enumerate(wanted, width):
                     batch = batch if some is None else batch.filter(pc.is_in(batch.column(at), value_set=some))
                 for piece in cut(batch.select(range(width)), rows_max=KEYS_READ_MAX):
-                    for part in slices(rows_of_batch(piece, results), width):
-                        found.add(map(self._rows.key_of, part))
-                        await pause(part)
+                    found.add(self._rows.keys_of(piece.columns))
+                    await pause(range(len(piece)))
         return found.listed_if_few()
+
+
+async def _lock_unchanged(keys: list[bytes] | KeptKeys, strength: LockStrength, execution: Execution) -> bool:
+    """Lock many rows.  Tell whether all are as the statement sees them, and so as any later search has found them."""
+    read_ts = execution.txn.read_ts
+    await lock_in_order(keys.parts() if isinstance(keys, KeptKeys) else in_parts(keys), strength, execution)
+    return read_ts is not None and execution.txn.read_ts == read_ts
 
 
 async def _note_locked(keys: list[bytes] | KeptKeys, locked: TouchedKeys) -> None:

@@ -190,7 +190,7 @@ async def _rows_besides(found: pa.Table, known: pa.Table, key_positions: Sequenc
     return await evaluate_in_thread(found.filter, np.isin(np.arange(len(found)), places)) if len(places) else found[:0]
 
 
-async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: LockStrength, execution: Execution) -> None:
+async def lock_in_order(parts: AsyncGenerator[Sequence[bytes], None], strength: LockStrength, execution: Execution) -> None:
     """Lock many keys that a statement may write.  They come in any order, and are locked in key order, like those of other statements."""
     with closing(KeySorter(execution.services.duckdb.spill_directory)) as sorter:
         async with aclosing(parts):

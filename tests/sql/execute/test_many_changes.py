@@ -110,6 +110,30 @@ def test_actions_of_foreign_keys_write_columns_too(db: Connection, index: str) -
     assert db.execute("SELECT * FROM c ORDER BY id").fetchall() == expected
 
 
+@pytest.mark.parametrize(
+    "level", ["READ COMMITTED", *[pytest.param(each, marks=pytest.mark.long) for each in ("REPEATABLE READ", "SERIALIZABLE")]]
+)
+@pytest.mark.parametrize("key", ["(id)", *[pytest.param(each, marks=pytest.mark.long) for each in ("(t, id DESC)", "(id) USING HASH")]])
+@pytest.mark.parametrize("index", [pytest.param("", marks=pytest.mark.long), "CREATE INDEX ON c (t); CREATE INDEX ON g (c); ANALYZE"])
+def test_the_many_descendants_of_few_rows_are_written_as_columns(db: Connection, level: str, key: str, index: str) -> None:
+    db.execute(f"CREATE TABLE c (id int UNIQUE, t int8 REFERENCES t ON DELETE CASCADE ON UPDATE CASCADE, PRIMARY KEY {key})")
+    db.execute(f"DROP TABLE IF EXISTS g; CREATE TABLE g (n int, c int DEFAULT 3 REFERENCES c (id) ON DELETE SET DEFAULT); {index}")
+    db.execute("INSERT INTO c SELECT g, 1 + g % 4 FROM generate_series(1, 200) g; INSERT INTO g SELECT id, id FROM c")
+    singles, store = set[str](), Writing.store
+
+    def noting(writing: Writing, **options: Any) -> Any:
+        singles.update([writing.writer.table.name] if writing.olds else ())
+        return store(writing, **options)
+
+    with mock.patch.object(Writing, "store", noting):
+        db.execute(f"BEGIN ISOLATION LEVEL {level}; UPDATE c SET id = id WHERE id < 9")
+        db.execute("DELETE FROM t WHERE id IN (1, 3); UPDATE t SET id = 102 WHERE id = 2; COMMIT")
+    assert singles == {"t"}
+    assert db.execute("SELECT * FROM c ORDER BY id").fetchall() == [(n, 102 if n % 4 == 1 else 4) for n in range(1, 201, 2)]
+    assert db.execute("SELECT * FROM g ORDER BY n").fetchall() == [(n, n if n % 2 else 3) for n in range(1, 201)]
+    assert db.execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == []
+
+
 @pytest.mark.parametrize("level", ["SERIALIZABLE", pytest.param("READ COMMITTED", marks=pytest.mark.long)])
 def test_foreign_keys_are_checked_in_both_directions(db: Connection, level: str) -> None:
     db.execute("CREATE TABLE c (t int PRIMARY KEY REFERENCES t); INSERT INTO c SELECT generate_series(21, 30)")
