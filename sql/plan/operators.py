@@ -117,6 +117,8 @@ class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     has_effects: bool
     is_memoised: bool = False
     comparison: Scalar | None = None
+    uncorrelated: "Callable[[Sequence[Datum]], LatePlan | None] | None" = None
+    """Of an EXISTS, plans all arguments for which it is true, for a run with some parameters (`dsdb.sql.plan.tree.uncorrelated`)."""
 
     @property
     def is_constant(self) -> bool:

@@ -65,8 +65,8 @@ SKIPPED_RUNS = 16
 """After an early value has had too many rows, or a second plan has failed, so many runs do without it."""
 SECOND_PLAN_SHARE = 2
 """The plan for common values gets one of so many parts of the first plan's budget."""
-SECOND_PLAN_TOKENS = 4 * TABLE_TOKENS
-"""The work that its planning is expected to take."""
+LATE_PLAN_TOKENS = 4 * TABLE_TOKENS
+"""The work that the planning of `LateRows` is expected to take."""
 _VALUE_ERROR_CLASSES = ("21", "22", "23", "0A", "54001")
 """Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that DuckDB refuses or
 finds too deep."""
@@ -127,27 +127,19 @@ class Trials:
         return rows
 
 
-class _SecondPlan:
-    """The trials of a query's plan for common values (`dsdb.sql.plan.tree.skewed_joins`)."""
+class LateRows:
+    """A plan for the row executor that is made when a run first needs it.  plan: makes it for some parameters, if there is one."""
 
-    def __init__(self, adaptive: Adaptive, plan: Callable[[Sequence[Datum]], LatePlan | None], compile_: Compiler) -> None:
-        self._adaptive, self._plan, self._compile = adaptive, plan, compile_
+    def __init__(self, plan: Callable[[Sequence[Datum]], LatePlan | None], compile_: Compiler) -> None:
+        self._plan, self._compile = plan, compile_
         self._last: tuple[LatePlan, RowsOf] | None = None
         """The last plan that was made, and its code."""
-        self._skipped_runs = 0
-        """How many of the next runs do without a trial, because the last one has failed or had no plan."""
 
-    async def rows(self, run: Run) -> list[Row] | None:
-        """Return the query's rows, or None if DuckDB must run it."""
-        if self._skipped_runs or run.meter.is_heavy:
-            self._skipped_runs = max(self._skipped_runs - 1, 0)
-            return None
+    async def planned(self, run: Run) -> tuple[LatePlan, RowsOf] | None:
+        """Return the plan for a run, and its code."""
         known, make = partial(self._known, run), partial(self._make, run)
         with spending(Purpose.PLANNING):
-            made = known() or await plan_once(self, known, make, self._keep, SECOND_PLAN_TOKENS, is_long=False)
-        rows = None if made is None else await self._tried(*made, run)
-        self._skipped_runs = SKIPPED_RUNS if rows is None else 0
-        return rows
+            return known() or await plan_once(self, known, make, self._keep, LATE_PLAN_TOKENS, is_long=False)
 
     def _known(self, run: Run) -> tuple[LatePlan, RowsOf] | None:
         return self._last if self._last is not None and self._last[0].assumptions.hold_for(run.values) else None
@@ -160,24 +152,42 @@ class _SecondPlan:
         self._last = made
         return made
 
-    async def _tried(self, plan: LatePlan, rows_of: RowsOf, run: Run) -> list[Row] | None:
-        budget = self._adaptive.budget // SECOND_PLAN_SHARE
-        if plan.root.estimate.cost > budget:
+
+async def tried_rows(rows_of: RowsOf, run: Run, budget: int) -> list[Row] | None:
+    """Return the rows of a late plan; None if they exceed a budget, or if it fails for a row that the statement may not need."""
+    trial = run.with_budget(budget)
+    try:
+        rows = await rows_of(trial, ALL)
+    except (OverBudgetError, OutOfMemoryError) as error:
+        clear_frames(error)
+        return None
+    except SqlError as error:
+        if not error.sqlstate.startswith(_VALUE_ERROR_CLASSES):
+            raise
+        clear_frames(error)
+        return None
+    run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
+    return rows
+
+
+class _SecondPlan:
+    """The trials of a query's plan for common values (`dsdb.sql.plan.tree.skewed_joins`)."""
+
+    def __init__(self, adaptive: Adaptive, plan: Callable[[Sequence[Datum]], LatePlan | None], compile_: Compiler) -> None:
+        self._replaced, self._budget, self._rows = adaptive.in_duckdb, adaptive.budget // SECOND_PLAN_SHARE, LateRows(plan, compile_)
+        self._skipped_runs = 0
+        """How many of the next runs do without a trial, because the last one has failed or had no plan."""
+
+    async def rows(self, run: Run) -> list[Row] | None:
+        """Return the query's rows, or None if DuckDB must run it."""
+        if self._skipped_runs or run.meter.is_heavy:
+            self._skipped_runs = max(self._skipped_runs - 1, 0)
             return None
-        trial = run.with_budget(budget)
-        try:
-            rows = await rows_of(trial, ALL)
-        except (OverBudgetError, OutOfMemoryError) as error:
-            clear_frames(error)
+        made = await self._rows.planned(run)
+        if made is None or made[0].root.estimate.cost > self._budget or (rows := await tried_rows(made[1], run, self._budget)) is None:
+            self._skipped_runs = SKIPPED_RUNS
             return None
-        except SqlError as error:
-            # This plan may test a condition for a row that the query does not need.
-            if not error.sqlstate.startswith(_VALUE_ERROR_CLASSES):
-                raise
-            clear_frames(error)
-            return None
-        run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
-        run.shared.get(REPLANNED, {})[self._adaptive.in_duckdb] = Replanned((), plan.root)
+        run.shared.get(REPLANNED, {})[self._replaced] = Replanned((), made[0].root)
         return rows
 
 

@@ -41,6 +41,7 @@ from dsdb.storage.python_source import Source, tuple_of
 
 with deferrable_imports():
     from dsdb.sql.duckdb.runtime.python_vectors import call_for_rows
+    from dsdb.sql.execute.operators.hashed_exists import HashedExists
     from dsdb.sql.execute.operators.memo import inner_rows_of
     from dsdb.sql.execute.operators.virtual_scans import compile_direct_lookup
 
@@ -212,6 +213,7 @@ def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
     names, after = subplan.arguments
     result_of, look_up = _result_of(subplan), compile_direct_lookup(subplan.plan, after, compile_)
     inner_rows = inner_rows_of(rows_of, after, is_memoised=subplan.is_memoised, is_closed=subplan.is_closed)
+    hashed = None if subplan.uncorrelated is None else HashedExists(subplan, subplan.uncorrelated, compile_)
 
     async def computed(run: Run) -> Any:
         return result_of(await rows_of(run, wanted))
@@ -220,6 +222,8 @@ def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
         if names:
             if look_up is not None and (found := await look_up(given, run)) is not None:
                 return result_of(found)
+            if hashed is not None and (known := await hashed.answer(given, run)) is not None:
+                return known
             return result_of(await inner_rows(given, run, wanted))
         cache = run.shared if subplan.is_closed else run.local
         if result not in cache:

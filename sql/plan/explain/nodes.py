@@ -104,6 +104,9 @@ class Describer:
                 name = self._subplans[subplan] = f"{'InitPlan' if subplan.is_constant else 'SubPlan'} {len(self._subplans) + 1}"
                 child = self.node(subplan.plan, parameters)
                 child.heading = name
+                for keys in self._facts.replanned.get(subplan.plan, ops.Replanned(())).values if subplan.uncorrelated else ():
+                    child.children.append(self.node(keys, parameters))
+                    child.children[-1].heading = "Hashed Keys"
                 at = sum(bool(each.heading) for each in node.children) if subplan.is_constant else len(node.children)
                 node.children.insert(at, child)
             return self._subplans[subplan]

@@ -88,6 +88,7 @@ def plan_tree(query: WholeQuery, options: Options) -> Tree:
     assumptions = Assumptions(options.values, is_heavy=options.is_heavy)
     query = rewrite(query, assumptions, uses_indexes=options.uses_indexes, is_again=options.is_rewritten)
     planning = Planning([query.tree], query.sources, options._replace(values=None), assumptions, plan_query)
+    planning.plan_again = _plan_part
     planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)
     root = plan_query(query.tree, planning.scope(), Request(), query.columns)
     root = with_snapshot(root, query) if planning.write_count or query.effects.routines else root

@@ -6,6 +6,9 @@ Also makes the operators that only evaluate scalars, with their estimates.
 import math
 from collections.abc import Collection, Sequence
 
+import msgspec
+
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.evaluate import is_fixed
 from dsdb.sql.ir.properties import is_awaited, origin_of
@@ -30,6 +33,9 @@ from dsdb.sql.plan.estimates.selectivity import guessed_share
 from dsdb.sql.plan.operators import Append, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Scan, Subplan
 from dsdb.sql.plan.tree.scope import ALL_ROWS, DuckdbOnlyError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
+
+with deferrable_imports():
+    from dsdb.sql.plan.tree.uncorrelated import plan_uncorrelated
 
 RUN_COST = 3.0
 """Cost of starting an inner plan."""
@@ -76,6 +82,8 @@ def _of_subquery(node: SubQuery | Quantified, columns: Collection[str], scope: S
         has_effects=scope.has_effects(query),
         comparison=test,
     )
+    if kind is SubQueryKind.EXISTS and subplan.is_closed and subplan.is_memoised:
+        subplan = msgspec.structs.replace(subplan, uncorrelated=lambda values: plan_uncorrelated(query, arguments.columns, scope, values))
     operands = () if test is None else (plan_scalar(node.operands[0], columns, scope),)
     return PlannedQuery(subplan, origin_of(rows), operands=operands, type=node.type)
 

@@ -17,6 +17,7 @@ import msgspec
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.duckdb.support import needs_lazy_steps, supports
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -30,7 +31,7 @@ from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.partition_groups import GROUPS_MAX, groups_of
 from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, common_share, distinct_left
-from dsdb.sql.plan.operators import Arguments, DuckdbWork, Operator
+from dsdb.sql.plan.operators import Arguments, DuckdbWork, LatePlan, Operator
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
@@ -133,6 +134,8 @@ class Planning:
         self.options = options
         self.assumptions = assumptions
         self.plan_query = plan_query
+        self.plan_again: Callable[[WholeQuery, Options], LatePlan] | None = None
+        """Plans a part of the statement on its own, when a run needs that."""
         self.sources = {source.input_name: source for source in sources}
         self.has_trees = any(source.tree is not None for source in sources)
         """Whether the statement reads a partitioned table."""

@@ -292,3 +292,35 @@ def test_duckdb_reads_an_input_with_a_checked_sum_once_for_all_outer_rows(databa
     query = f"SELECT s.id, n FROM sites s, LATERAL (SELECT n FROM ({counts}) c WHERE site = s.id LIMIT 5) v WHERE s.id < 9"
     assert sorted(answer(database, query, "engine")) == sorted(answer(database, query, "rows"))
     assert texts[-1].startswith("WITH all_t2 AS")
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id FROM visits v WHERE id < 3000 AND (v.id = 5 OR EXISTS (SELECT FROM visits WHERE site = v.id AND id < 40))",
+        "SELECT id, NOT EXISTS (SELECT FROM visits WHERE site = v.id AND v.seconds = seconds AND id < 40) FROM visits v WHERE id < 3000",
+        "SELECT id, EXISTS (SELECT FROM (SELECT nullif(site, 7) AS n FROM visits WHERE id < 40) w WHERE n = v.n) "
+        "FROM (SELECT id, nullif(id, 2900) AS n FROM visits WHERE id < 3000 OFFSET 0) v",
+    ],
+)
+def test_an_exists_that_runs_for_many_rows_reads_its_few_keys_once(database, query):
+    assert sorted(answer(database, query, "rows")) == sorted(answer(database, query, "engine"))
+    shown = plan(database, query, "rows")
+    assert "Hashed Keys" in shown
+    assert max(map(int, re.findall(r"loops=(\d+)", shown))) < 500
+
+
+@pytest.mark.parametrize(
+    ("condition", "outer_rows"), [("id < 40", 20), ("id < 40 AND seconds <= v.seconds", 3000), ("id < 40 AND 1 / (site - 1) >= 0", 3000)]
+)
+def test_an_exists_keeps_its_lookups_if_they_are_few_or_its_keys_cannot_be_read(database, condition, outer_rows):
+    query = f"SELECT id, EXISTS (SELECT FROM visits WHERE site = v.id AND {condition}) FROM visits v WHERE id BETWEEN 2 AND {outer_rows}"
+    assert answer(database, f"{query} ORDER BY id", "rows") == [(each, each < 40) for each in range(2, outer_rows + 1)]
+    assert f"loops={outer_rows - 1})" in plan(database, query, "rows")
+
+
+def test_an_exists_finds_equal_keys_with_other_spellings(database):
+    months = "(SELECT id * interval '1 mon' AS span FROM sites WHERE id = 90 OFFSET 0)"
+    days = "(SELECT id, id * interval '1 day' AS span FROM visits WHERE id < 3000 OFFSET 0)"
+    query = f"SELECT id FROM {days} v WHERE id = 1 OR EXISTS (SELECT FROM {months} m WHERE m.span = v.span) ORDER BY id"
+    assert answer(database, query, "rows") == [(1,), (2700,)]
