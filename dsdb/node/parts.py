@@ -111,7 +111,7 @@ with deferrable_imports():
     from dsdb.session.scheduled import run_scheduled
     from dsdb.sql.bind.definitions.needed_format import format_of_texts
     from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-    from dsdb.sql.routines.invoke import call_routine, call_together
+    from dsdb.sql.routines.invoke import call_routine, call_together, try_batch
     from dsdb.sql.statements.nested.computed import compile_call
     from dsdb.sql.statements.nested.runner import NestedFrame
     from dsdb.tls.credentials import NodeCredentials
@@ -481,6 +481,7 @@ class NodeParts:
         self.services = services = StatementServices(
             call_routine=call_routine,
             call_together=call_together,
+            try_batch=try_batch,
             new_frame=partial(NestedFrame, planner=planner),
             effects=EFFECTS,
             run_job=lambda session, statement, job: self.executor.run_job(session, statement, job),

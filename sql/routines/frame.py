@@ -24,13 +24,14 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, ITEMS_MAX, has_long_item
 from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.routines.subtransactions import subtransaction
 from dsdb.sql.session.context.epochs import begin_epoch
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution, Plan, TxnBlockNeededError
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.cursors import Cursor, OpenCursors
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import statement_values
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
+from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum, Kind
@@ -81,15 +82,25 @@ class Frame(msgspec.Struct, eq=False):
         """
         raise NotImplementedError
 
-    async def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
-        """Run a query for several lists of parameters as one statement, while calls are in lockstep.  Raises SqlErrors, OutOfStepError.
+    async def plan(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> Plan | None:
+        """Return the plan of a query or a write for the types of some parameters; None for other statements.  Raises SqlErrors."""
+        raise NotImplementedError
 
-        Return a result without rows, and for each run a list that begins with its first row; None if it must run on its own.
+    async def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]], wanted: int) -> list[Sequence[Row] | None]:
+        """Run a query for several lists of parameters as one statement, in a batch of calls.  Raises SqlErrors, OutOfStepError.
+
+        Return the rows of each run, at least as many as are wanted; None if it must run on its own.
         """
         raise NotImplementedError
 
-    async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
-        """Compute further rows of an open query, as a statement of their own.  Raises SqlErrors."""
+    async def run_many(self, statement: NestedStatement, types: Sequence[SqlType], runs: Sequence[Row]) -> None:
+        """Run a write for several lists of values, as executemany does.  Raises SqlErrors."""
+        raise NotImplementedError
+
+    async def within_statement(
+        self, work: Callable[[Execution], Awaitable[None]], statement: NestedStatement | None = None, parameters: Sequence[Parameter] = ()
+    ) -> None:
+        """Do some work in place of a statement's plan, or as a statement of its own.  Raises SqlErrors."""
         raise NotImplementedError
 
     def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result, None]:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import msgspec
+import numpy as np
 
 from dsdb.sql.bind.context.effects import may_use_rows
 from dsdb.sql.bind.scalars.routines.bodies import InputName, ResultForm, input_named, result_form
@@ -16,12 +17,17 @@ from dsdb.sql.bind.statements.nested import NestedStatement, nested_statement
 from dsdb.sql.bind.stored.reading import body_statements
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidFunctionDefinitionError, SqlError
+from dsdb.sql.execute.operators.call_batches import Returned
+from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.parse.session.transactions import TransactionStatement
+from dsdb.sql.routines.batches.batch import Batch
+from dsdb.sql.routines.batches.statements import Calls, set_statement
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import CSTRING, RECORD, TRIGGER, VOID, SqlType, row_of
@@ -47,13 +53,17 @@ def _steps(call: RoutineCall) -> list[_Step]:
     return steps
 
 
-def _parameters(inputs: Sequence[InputName], calls: Sequence[Sequence[Any]]) -> list[Sequence[Parameter]]:
-    """Return the parameters of a statement for the arguments of each of some calls."""
-    columns = [
-        [Parameter(type_, each[place] if field is None or each[place] is None else each[place][field]) for each in calls]
+def _parameters(inputs: Sequence[InputName], arguments: Sequence[Any]) -> list[Parameter]:
+    """Return the parameters of a statement for the arguments of a call."""
+    return [
+        Parameter(type_, arguments[place] if field is None or arguments[place] is None else arguments[place][field])
         for place, field, type_ in inputs
     ]
-    return [*zip(*columns)] or [()] * len(calls)
+
+
+def _of_input(name: InputName, arguments: Sequence[CallValues]) -> CallValues:
+    values = arguments[name.place]
+    return (values if name.field is None else values.fields_or_nulls()[name.field]).as_type(name.type)
 
 
 def _context(routine: RoutineDescriptor) -> str:
@@ -85,7 +95,7 @@ class SqlBody:
         is_whole = call.routine.is_procedure or call.routine.returns_set
         try:
             for number, (statement, inputs, is_expression) in enumerate(self._steps, start=1):
-                [parameters], is_last = _parameters(inputs, [arguments]), number == len(self._steps)
+                parameters, is_last = _parameters(inputs, arguments), number == len(self._steps)
                 if not is_last or call.result == VOID:
                     await frame.run(statement, parameters, 1 if is_last and statement.is_query and not is_whole else ALL)
                 elif call.routine.returns_set:
@@ -101,14 +111,23 @@ class SqlBody:
             raise
         return [] if call.routine.returns_set else None
 
-    async def run_together(self, frame: Frame, calls: Sequence[Sequence[Any]]) -> Sequence[Sequence[Any]]:
-        """See `call_together`.  An error needs no context, because the calls then run one after another."""
-        if len(self._steps) != 1 or self._call.result == VOID:
-            return [()] * len(calls)
-        result, found = await frame.first_rows(self._steps[0].statement, _parameters(self._steps[0].inputs, calls))
-        result.rows = [rows[0] for rows in found if rows]
-        values = iter(await self._values(frame, result, ALL))
-        return [() if rows is None else (next(values) if rows else None,) for rows in found]
+    async def run_for_set(self, frame: Frame, batch: Batch, order: Places, arguments: Sequence[CallValues]) -> Returned:
+        """See `SetBody`."""
+        results = CallValues.same(self._call.result, None, len(order))
+        for number, (statement, inputs, _) in enumerate(self._steps, start=1):
+            planned = await set_statement(Calls(frame, batch, order), statement, [_of_input(each, arguments) for each in inputs])
+            is_result = number == len(self._steps) and self._call.result != VOID
+            if planned.is_write and not is_result:
+                await planned.write()
+            elif planned.is_write or number < len(self._steps):
+                raise OutOfStepError(f"statement {number} of {self._call.routine.name}() is no plain write, and not the last query")
+            elif is_result:
+                found = await planned.rows(1)
+                values = iter(await self._values(frame, Result("", planned.columns, [rows[0] for rows in found if rows]), ALL))
+                results = CallValues.of_items(results.type, [next(values) if rows else None for rows in found])
+            else:
+                await planned.rows(1)
+        return [(np.arange(len(order)), [results])]
 
     async def _values(self, frame: Frame, result: Result, wanted: int) -> Sequence[Any]:
         """Convert the first rows of the last statement to values of the routine's result."""

@@ -39,9 +39,11 @@ from dsdb.sql.plan.strategy import Strategy
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution, Plan
+from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row, rows_of
+from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import BIGINT, INT, JSON, TEXT
 from dsdb.storage.python_source import recorded_texts
 from dsdb.timeline import TIMELINE, Purpose, Times, spending
@@ -66,6 +68,17 @@ async def with_whole_time(statement: ParsedStatement, running: Awaitable[Result]
     if isinstance(result := await running, _Explained) and result.has_times:
         result.show(before)
     return result
+
+
+def _routine_lines(nesting: Nesting | None) -> list[str]:
+    """Tell for each routine that was called for many rows whether it has run in batches, and why not."""
+    lines = []
+    for name, counts in sorted(nesting.batches.items()) if nesting else ():
+        batches = f"{counts.batches} {'batch' if counts.batches == 1 else 'batches'}"
+        parts = [f"{counted(counts.calls, 'call')} in {batches}"] if counts.batches else []
+        parts += [f"one call at a time, because {counts.obstacle}"] if counts.obstacle else []
+        lines.append(f"Routine {name}: {'; else '.join(parts)}")
+    return lines
 
 
 class ExplainPlan:
@@ -96,6 +109,7 @@ class ExplainPlan:
             if options.analyze:
                 if not inner.is_writing and (inner.sleeps or tree.in_duckdb is not None):
                     await execution.check_and_release_catalog()
+                inner.allow_calls_ahead(execution)
                 seconds = await analysis.run(execution)
             elif not self._unbound:
                 await analysis.plan_stages(execution)
@@ -110,7 +124,8 @@ class ExplainPlan:
             node, code = Node(title="Utility Statement"), []
 
         def lines(times: Times) -> list[str]:
-            summary = Summary(seconds, viewer.shown_times(times)) if seconds is not None and options.has_summary else None
+            routines = _routine_lines(execution.attempt.nesting)
+            summary = Summary(seconds, viewer.shown_times(times), routines) if seconds is not None and options.has_summary else None
             return (
                 [document_text(node, stages, options, summary)] if options.format != "TEXT" else [*text_of(node, options, summary), *code]
             )

@@ -28,6 +28,7 @@ from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.duckdb.runtime import query_runner
 from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans, scaled_scans
 from dsdb.sql.execute.operators import bulk_limits, scans
+from dsdb.sql.execute.writes import mutate, trigger_batches
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.exchanges import builder, early_groups, one_node, printing, sizes
@@ -124,6 +125,8 @@ def small_sizes(seed: int = 1) -> Iterator[None]:
             (semi_joins, "NARROWED_SHARE", 1.0),
             (scanning, "LISTED_PIECES", 1),
             (scanning, "LISTED_ROWS", 2),
+            (mutate, "BATCH_ROWS", 11),
+            (trigger_batches, "EVENTS_MAX", 13),
             (scans, "BATCH_ROWS_MAX", 2),
             (scans, "FILTERED_ROWS_MIN", 1),
             (scans, "BATCHED_ROWS_MAX", 2),

@@ -24,7 +24,7 @@ from dsdb.sql.duckdb.runtime.python_pool import WorkerPool
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-from dsdb.sql.routines.invoke import call_routine, call_together
+from dsdb.sql.routines.invoke import call_routine, call_together, try_batch
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.sql.session.context.catalog_moves import CatalogUsers
@@ -73,6 +73,7 @@ class LocalDatabase:
         self.services = StatementServices(
             call_routine=call_routine,
             call_together=call_together,
+            try_batch=try_batch,
             new_frame=partial(NestedFrame, planner=planner),
             effects=EFFECTS,
             run_job=lambda *job: self.executor.run_job(*job),

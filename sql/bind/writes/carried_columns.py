@@ -9,19 +9,16 @@ Invariants:
 - A write that may change the key or the partition of a row carries nothing, because a large value is stored under its row's key.
 """
 
-import re
 from collections.abc import Set
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.writes.bound_write import Write
-from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers
-from dsdb.sql.catalog.code.triggers import BEFORE
-from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
-from dsdb.sql.catalog.policies import INSERT, UPDATE
-from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.catalog.descriptors import IndexState
+from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.table.partitions.tree import PartitionTree
 
-_ROW_USE = r"""(?ix) \b return [ \t]+ (?:new|old) \s* ; | ( \b (?:new|old) \b (?: \. ( [\w$\x80-\U0010ffff]+ | (?:"[^"]*")+ ) )? | u&" )"""
-"""Matches each possible mention of a trigger's rows, also in strings and comments.  Its groups: any use but RETURN, and the field."""
+with deferrable_imports():
+    from dsdb.sql.bind.writes.trigger_fields import changed_by_triggers, read_by_triggers
 
 
 def carried_columns(write: Write, used: Set[str]) -> frozenset[int]:
@@ -30,7 +27,9 @@ def carried_columns(write: Write, used: Set[str]) -> frozenset[int]:
     if write.table_rules or (write.partitions is not None and not write.partitions.tree.memo(_is_uniform)):
         return frozenset()
     updates = [each for each in (*write.actions, conflict and conflict.update) if each and each.command == UPDATE]
-    needed, changed = (set[int](), set[int]()) if write.triggers is None else _used_by_triggers(write.triggers)
+    needed, changed = set[int](), set[int]()
+    if write.triggers is not None:
+        needed, changed = read_by_triggers(write.triggers), changed_by_triggers(write.triggers)
     changed |= rules.with_generated([at for each in updates for at in each.assigned]) if updates else set()
     placing = set(rows.key_positions if write.partitions is None else write.partitions.tree.key_positions)
     placing.update(*[keys.positions for keys in (write.partitions, write.bounds) if keys is not None])
@@ -49,36 +48,6 @@ def carried_columns(write: Write, used: Set[str]) -> frozenset[int]:
     carried = frozenset([at for at in left if write.names[at] not in used and rows.table.columns[at].column_id not in referring])
     # DuckDB may compute RETURNING, from whole rows.
     return rows.in_arrow(carried) if write.is_returning else carried
-
-
-def _used_by_triggers(bound: BoundTriggers) -> tuple[set[int], set[int]]:
-    """Return the positions of the columns that triggers may read in an updated or deleted row, and of those that they may change."""
-    read, changed, width = set[int](), set[int](), len(bound.table.columns)
-    for trigger in [each for each in bound.triggers if each.command != INSERT]:
-        named = _named_fields(trigger, bound.table)
-        read |= named
-        if trigger.command == UPDATE and trigger.descriptor.timing == BEFORE:
-            changed |= named
-        if trigger.condition is not None:
-            names = column_names([trigger.condition])
-            read.update([at % width for at, name in enumerate(bound.columns) if name in names])
-    return read, changed
-
-
-def _named_fields(trigger: BoundTrigger, table: TableDescriptor) -> set[int]:
-    """Return the positions of the fields of NEW and OLD that a trigger's function names; all if it may use a row in another way."""
-    descriptor, every = trigger.descriptor, set(range(len(table.columns)))
-    # A deferred trigger runs the function as it is at the commit.
-    if descriptor.old_table or descriptor.new_table or descriptor.is_deferrable:
-        return every
-    if not descriptor.is_row:
-        return set()
-    if trigger.call is None or trigger.call.routine.language != "plpgsql":
-        return every
-    positions = {column.name: at for at, column in enumerate(table.columns) if not (column.hidden or column.is_virtual)}
-    fields = [field for use, field in re.findall(_ROW_USE, trigger.call.routine.body) if use]
-    names = {field[1:-1].replace('""', '"') if field.startswith('"') else field.encode().lower().decode() for field in fields}
-    return {positions[name] for name in names} if names <= positions.keys() else every
 
 
 def _is_uniform(tree: PartitionTree) -> bool:

@@ -5,6 +5,8 @@ Read them as attributes of this module, so that a test can lower them and take e
 
 ROWS_ONE_BY_ONE_MAX = 2_048
 """A write of more rows of a query works on Arrow columns."""
+CALLS_MIN = 4
+"""So many calls of a routine are worth a batch."""
 LOOKED_UP_KEYS_MAX = 10_000
 """This many keys are looked up without a scan.  A transaction records these reads exactly, so writes between them are no conflict."""
 GATHER_ROWS = 65_536

@@ -2,7 +2,7 @@
 
 Nobody knows beforehand whether a body only reads.  So the calls begin on trial.  If one fails, or is about to do more than a plain query,
 all are dropped, and the rows go one after another.  The dropped calls have had no effects.
-The calls of a function whose body is one query also share their nested statement (`batch_caller`).
+The calls of a function that can run over sets become one batch (`batch_caller`).
 
 Invariants:
 - The consumer gets the rows one at a time, and a result only if no nested statement or long loop has run since it was computed.
@@ -119,8 +119,8 @@ class CallsAhead(msgspec.Struct, eq=False):
 
 
 def batch_caller(call: RoutineCall) -> Answer | None:
-    """Return a function that makes a batch of calls as one nested statement (`call_together`); None if each call must run alone."""
-    if call.routine.language != "sql" or call.routine.returns_set:
+    """Return a function that makes calls in lockstep as one batch (`call_together`); None if each call must run alone."""
+    if call.routine.returns_set:
         return None
     return lambda rows, run: run.execution.services.call_together(run.execution, call, rows)
 

@@ -8,7 +8,7 @@ Invariants:
 """
 
 from collections.abc import AsyncGenerator, Collection, Sequence
-from contextlib import aclosing, nullcontext
+from contextlib import AsyncExitStack, aclosing, nullcontext
 from typing import TypeAlias
 
 import numpy as np
@@ -85,7 +85,9 @@ class Load:
         """Return the write and its steps.  The sub-queries of a policy are planned for each run."""
         if self._compiled is None or self._policy is not None:
             write, scalars, given = self._bound
-            compiled = CompiledWrite(write, [*scalars, self._policy.planned(execution)] if self._policy else scalars, compile_operator)
+            compiled = CompiledWrite(
+                write, [*scalars, self._policy.planned(execution)] if self._policy else scalars, compile_operator, keeps_order=True
+            )
             self._compiled = compiled, compiled.steps(write.actions[0], given)
         return self._compiled
 
@@ -131,14 +133,21 @@ class Loading:
 
     async def write(self, batches: Batches, *, is_many: bool = True) -> int:
         """Write rows into the table."""
-        writing, by_columns = self._writing, is_many and self._rest.has_columns
+        writing, batched = self._writing, self._rest.batched
+        by_columns = is_many and (self._rest if batched is None else batched).has_columns
         if writing.triggers is not None:
             await writing.triggers.begin(self._execution)
-        async with aclosing(self._proposed(batches)) as proposed, writing.by_columns() if by_columns else nullcontext():
+        async with aclosing(self._proposed(batches)) as proposed, AsyncExitStack() as columns:
+            await columns.enter_async_context(writing.by_columns() if by_columns else nullcontext())
             async for batch in proposed:
-                if by_columns:
+                if by_columns and batched is None:
                     await self._store.columns(None, await self._checked(batch), writing)
                     continue
+                if by_columns and batched is not None and await batched.columns(None, batch, writing) is not None:
+                    continue
+                # A trigger that runs for each row must see all earlier ones.
+                await columns.aclose()
+                by_columns = False
                 async with aclosing(row_parts(pa.table(batch), self._columns)) as parts:
                     async for rows in parts:
                         await self._rest.all_rows((), rows, writing)

@@ -229,8 +229,8 @@ class QueryPlan:
         tree, run = tree or self._known_tree(execution) or await self.tree(execution), begin_run(execution)
         if self._makes_long_values:
             run.meter.is_heavy = True
-        if is_statement and (effects := self.query.effects).routines and not (effects.locks or effects.writes):
-            execution.calls_ahead = execution.services.effects.keys().isdisjoint(effects.calls)
+        if is_statement and self.query.effects.routines:
+            self.allow_calls_ahead(execution)
         if self.sleeps and is_statement and not self.is_writing:
             if self.is_reading:
                 await execution.check_and_release_catalog()
@@ -269,21 +269,27 @@ class QueryPlan:
                 return self._of_rows(await collect(tree.whole, begin_run(execution), count))
         return await self.run_tree(execution, tree)
 
+    def allow_calls_ahead(self, execution: Execution) -> None:
+        """Let a run call users' functions ahead of their rows, if the query has no other effects."""
+        effects = self.query.effects
+        if not (effects.locks or effects.writes):
+            execution.calls_ahead = execution.services.effects.keys().isdisjoint(effects.calls)
+
     def _with_limit(self, count: int) -> "QueryPlan | None":
         if count not in self._limited and count <= LIMITED_ROWS_MAX and (limited := with_limit(self.query, count)) is not None:
             self._limited[count] = QueryPlan(limited)
         return self._limited.get(count)
 
-    async def first_rows_of_each(self, execution: Execution, runs: Sequence[Sequence[Datum]]) -> list[list[Row] | None]:
-        """Run a query without effects for several lists of parameters in lockstep, and return at least the first row of each run.
+    async def first_rows_of_each(self, execution: Execution, runs: Sequence[Sequence[Datum]], count: int) -> list[list[Row] | None]:
+        """Run a query without effects for several lists of parameters in lockstep, and return at least so many rows of each run.
 
         A run's result is None if the caller must run it alone, as when it needs DuckDB.
         """
         if self._needs_values or self._makes_long_values:
             return [None] * len(runs)
         tree = await self.tree(execution)
-        if not tree.root.estimate.is_single and (limited := self._with_limit(1)) is not None:
-            return await limited.first_rows_of_each(execution, runs)
+        if not tree.root.estimate.is_single and (limited := self._with_limit(count)) is not None:
+            return await limited.first_rows_of_each(execution, runs, count)
         lockstep, functions = Lockstep(begin := begin_run(execution)), []
         for execution.parameters in runs:
             tree = self._known_tree(execution) or await self.tree(execution) if tree.assumptions.observed else tree

@@ -42,7 +42,7 @@ from dsdb.sql.execute.writes.bulk_changes import batches_of, is_large
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
-from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
+from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, BatchedSteps, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.touched_keys import TouchedKeys
 from dsdb.sql.execute.writes.writing import Writing
@@ -65,6 +65,8 @@ ROW_COUNT = object()
 """In `Run.shared`: the number of rows that the statement itself has changed, without those of its WITH."""
 _TOUCHED = object()
 """There too: `Writing.touched`, if the statement has several writes."""
+BATCH_ROWS = 2_048
+"""Tuples whose BEFORE triggers are tried as one batch."""
 _NO_ACTION = -1
 
 _WriteSlice: TypeAlias = Callable[[Sequence[Row], Run, Writing], Awaitable[None]]
@@ -98,7 +100,14 @@ def _leaves_rows_alone(mutate: Mutate) -> bool:
 class _Mutation:
     def __init__(self, mutate: Mutate, compile_: Compiler) -> None:
         self._mutate, self._write = mutate, (write := mutate.write)
-        compiled = CompiledWrite(write, mutate.scalars, compile_, shares_table=mutate.shares_table, calls_volatile=mutate.calls_volatile)
+        compiled = CompiledWrite(
+            write,
+            mutate.scalars,
+            compile_,
+            shares_table=mutate.shares_table,
+            calls_volatile=mutate.calls_volatile,
+            keeps_order=write.conflict is None,
+        )
         self._compiled, self._given = compiled, (given := tuple(map(ResultColumn, mutate.source.columns, mutate.source_types)))
         self._actions = [_Action(each.command, compiled.condition(each, given), compiled.steps(each, given)) for each in write.actions]
         self._conflict: OnConflict | RoutedConflict | None = None
@@ -114,6 +123,13 @@ class _Mutation:
         self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(compiled.positions)
         self._only_inserts = write.command == INSERT and write.conflict is None
         self._width = len(write.names)
+        is_plain = write.command != MERGE and write.conflict is None and not (write.is_ordered or mutate.shares_table)
+        self._batched = self._actions[0].steps.batched if is_plain and self._is_row_by_row else None
+        """Its steps for batches of rows, if it has BEFORE triggers."""
+        self._may_skip = not (write.may_repeat_rows or write.is_returning)
+        """Whether the triggers of a batch may skip rows."""
+        if self._batched is not None and self._batched.has_columns and not self._is_at_once:
+            self._has_columns = bool(given) and not (write.returns_versions or is_in_memory(mutate))
 
     @cached_property
     def _unbounded(self) -> list[Scalar]:
@@ -210,8 +226,12 @@ class _Mutation:
             if not isinstance(found, pa.Table):
                 found = await table_of(Result("", columns=columns, rows=list(found)), writing.run.execution)
             conflict = self._conflict
-            await (self._upsert_columns(found, conflict, writing) if isinstance(conflict, OnConflict) else self._by_columns(found, writing))
-        elif not isinstance(found, pa.Table):
+            if isinstance(conflict, OnConflict):
+                await self._upsert_columns(found, conflict, writing)
+                return
+            if not len(found := await self._by_columns(found, writing)):
+                return
+        if not isinstance(found, pa.Table):
             await self._by_rows(write, found, writing)
         else:
             parts, found = row_parts(found, columns), ()
@@ -225,6 +245,31 @@ class _Mutation:
     async def _by_rows(self, write: _WriteSlice, rows: Sequence[Row], writing: Writing) -> None:
         if self._is_at_once and len(rows) > 1:
             writing.held = with_counted(writing.held, rows, "the rows to change need")
+        if self._batched is None or len(rows) < bulk_limits.CALLS_MIN:
+            await self._in_slices(write, rows, writing)
+            return
+        for begin in range(0, len(rows), BATCH_ROWS):
+            if not await self._try_batch(self._batched, part := rows[begin : begin + BATCH_ROWS], writing):
+                await self._in_slices(write, part, writing)
+
+    async def _try_batch(self, steps: BatchedSteps, rows: Sequence[Row], writing: Writing) -> bool:
+        """Write rows whose BEFORE triggers run as one batch.  Return False, without any effect, if each row must go alone."""
+        write, taken, firsts = self._write, rows, dict[bytes, Row]()
+        if write.may_repeat_rows and not write.table.is_view:
+            for row in rows:
+                if (key := write.key_of(row)) not in writing.touched and key not in writing.touched.spilled:
+                    firsts.setdefault(key, row)
+            taken = list(firsts.values())
+        olds = () if write.command == INSERT else [row[: self._width] for row in taken]
+        if (made := await steps.rows(olds, taken, writing, may_skip=self._may_skip)) is None:
+            return False
+        writing.touched.update(firsts)
+        writing.source_rows += len(rows)
+        if write.is_returning:
+            writing.give_back(self._returned(write.command, made, taken))
+        return True
+
+    async def _in_slices(self, write: _WriteSlice, rows: Sequence[Row], writing: Writing) -> None:
         part: Sequence[Row]
         is_widened = len(rows) > PROBE_ROWS and self._unbounded and may_widen(self._unbounded, writing.run.values)
         width = max(self._width, SLICE_VALUES // PROBE_ROWS) if is_widened else self._width
@@ -275,7 +320,8 @@ class _Mutation:
 
     # ---- Columns ----
 
-    async def _by_columns(self, found: pa.Table, writing: Writing) -> None:
+    async def _by_columns(self, found: pa.Table, writing: Writing) -> pa.Table:
+        """Return the rows that are left, because their triggers cannot run as a batch."""
         write, execution = self._write, writing.run.execution
         choices = await (self._merge_choices if write.command == MERGE else self._first_of_each_row)(found, writing)
         if self._only_inserts and write.is_statement and execution.txn is execution.txn.unmarked:
@@ -290,14 +336,20 @@ class _Mutation:
                 for number, action in enumerate(self._actions):
                     rows = batch if choices is None else batch.filter(choices[begin : begin + batch.num_rows] == number)
                     if rows.num_rows and action.command != NOTHING:
-                        sizes.note(len(rows), (await self._act_on_columns(action, rows, writing)).nbytes)
+                        if (made := await self._act_on_columns(action, rows, writing)) is None:
+                            return found[begin:] if choices is None or not begin else found[begin:].filter(choices[begin:] == 0)
+                        sizes.note(len(rows), made.nbytes)
                 writing.source_rows += batch.num_rows
+        return found[:0]
 
-    async def _act_on_columns(self, action: _Action, rows: pa.RecordBatch, writing: Writing) -> pa.RecordBatch:
+    async def _act_on_columns(self, action: _Action, rows: pa.RecordBatch, writing: Writing) -> pa.RecordBatch | None:
         write, width = self._write, self._width
         olds = None if action.command == INSERT else table_batch(write.target.rows, rows.columns[:width])
-        made = await action.steps.columns(olds, rows, writing)
-        if write.is_returning:
+        if self._batched is None:
+            made: pa.RecordBatch | None = await action.steps.columns(olds, rows, writing)
+        else:
+            made = await self._batched.columns(olds, rows, writing, may_skip=self._may_skip)
+        if made is not None and write.is_returning:
             columns = self._compiled.columns if write.command == INSERT else self._given
             arrays = [*made.columns[:width], *rows.columns[width : len(columns)]]
             async with aclosing(row_parts(pa.table(arrays, names=[each.name for each in columns]), columns)) as parts:

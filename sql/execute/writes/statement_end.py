@@ -6,7 +6,7 @@ Invariants:
 - A statement outside a transaction block runs its deferred events last.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import NamedTuple
 
 from dsdb.large_imports import deferrable_imports
@@ -14,6 +14,8 @@ from dsdb.scheduler import turn
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, WrongObjectTypeError
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.writes.triggers import run_events
 from dsdb.sql.parse.session.transactions import SetConstraints
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
@@ -23,11 +25,10 @@ from dsdb.sql.table.table_rows import Row
 with deferrable_imports():
     from dsdb.sql.execute.writes.exclusions import check_deferred_exclusions, check_exclusions
     from dsdb.sql.execute.writes.foreign_keys import check_deferred_keys, enforce_foreign_keys
+    from dsdb.sql.execute.writes.trigger_batches import run_in_batches
     from dsdb.sql.execute.writes.unique_keys import check_unique_keys
     from dsdb.sql.session.commands.definers import as_owner
 
-PAUSE_EVENTS = 32
-"""Other tasks run after this many events."""
 _TAG = "SET CONSTRAINTS"
 _NOT_IN_TXN_BLOCK = Notice("SET CONSTRAINTS can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
 
@@ -76,7 +77,7 @@ async def run_queue(execution: Execution) -> None:
         waiting = {handler for handler in {event[0] for event in events} if execution.session.defers(handler.constraint)}
         if waiting:
             deferred.add(_with_role([event for event in events if event[0] in waiting], execution), execution.txn)
-        await _run((event for event in queue.in_order() if event[0] not in waiting), execution)
+        await _run((event for event in queue.in_order() if event[0] not in waiting), len(events), execution)
     execution.queue = None
     if transaction is None and deferred:
         await run_deferred(deferred, execution, is_commit=True)
@@ -86,17 +87,14 @@ async def run_deferred(deferred: DeferredQueue, execution: Execution, *, is_comm
     """Run all that is no longer deferred, and what that defers in turn.  Raises the errors of constraints and triggers."""
     waits: Callable[[Constraint], bool] = (lambda _: False) if is_commit else execution.session.defers
     while events := deferred.take(waits, execution.txn):
-        await _run(events, execution)
+        await _run(events, len(events), execution)
         await turn()
     await check_deferred_exclusions(deferred.keys, execution, waits)
     await check_deferred_keys(deferred.keys, execution, waits)
 
 
-async def _run(events: Iterable[Event], execution: Execution) -> None:
-    for number, event in enumerate(events, start=1):
-        await event[0].handle(event[1:], execution)
-        if not number % PAUSE_EVENTS:
-            await turn()
+def _run(events: Iterable[Event], count: int, execution: Execution) -> Awaitable[None]:
+    return (run_events if count < bulk_limits.CALLS_MIN else run_in_batches)(events, execution)
 
 
 class SetConstraintsPlan:

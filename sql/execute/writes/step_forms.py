@@ -17,13 +17,16 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
 from functools import cached_property
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias, TypeVar
 
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.errors import SqlError, is_catchable
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.expressions import has_effects
 from dsdb.sql.execute.operators.long_values import long_values_test
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.row_loops import positions_of
@@ -37,6 +40,7 @@ from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.commands.sequences import numbers_on_trial
 from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source
@@ -44,6 +48,7 @@ from dsdb.storage.python_source import Source
 with deferrable_imports():
     from dsdb.sql.execute.writes.column_values import ColumnValues
 
+T = TypeVar("T")
 Rows: TypeAlias = Sequence[Row]
 Batch: TypeAlias = pa.RecordBatch
 RowStep: TypeAlias = Callable[[Rows, Rows, Writing], Awaitable[Rows]]
@@ -142,6 +147,8 @@ class WriteStep:
     """See `Scalars`."""
     is_row_by_row = False
     """Whether each row must take all steps before the next one begins, because users' code sees the order."""
+    is_repeatable = False
+    """Whether it has no effect but to take numbers from sequences, so that it can run on trial."""
     joins_runs = False
     """Whether the runs of an UPDATE or DELETE may be stored together after it, with the same outcome (`plans.point_runs`)."""
 
@@ -164,6 +171,68 @@ class ColumnStep(WriteStep, ABC):
         """Do what the row form does, for an Arrow batch."""
 
 
+class BatchStep(WriteStep, ABC):
+    """A step that `is_row_by_row`, but can try a batch of rows."""
+
+    is_row_by_row = True
+
+    @abstractmethod
+    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, *, may_skip: bool) -> tuple[Rows, Rows] | None:
+        """Return the old rows and the results of those that it does not skip; None, without any effect, if each must go alone."""
+
+    @abstractmethod
+    async def try_columns(self, olds: Batch | None, rows: Batch, writing: Writing, *, may_skip: bool) -> tuple[Batch | None, Batch] | None:
+        """Do the same for an Arrow batch."""
+
+
+class BatchedSteps(NamedTuple):
+    """Steps of which only one is row by row.  Each method returns None, without any effect, if each row must take all steps alone."""
+
+    before: "WriteSteps"
+    step: BatchStep
+    after: "WriteSteps"
+
+    @property
+    def has_columns(self) -> bool:
+        """Whether `columns` can run."""
+        return self.before.has_columns and self.after.has_columns
+
+    async def rows(self, olds: Rows, rows: Rows, writing: Writing, *, may_skip: bool = True) -> Rows | None:
+        """Run the row forms for any number of rows."""
+
+        async def begin() -> tuple[Rows, Rows] | None:
+            return await self.step.try_rows(olds, await self.before.all_rows(olds, rows, writing), writing, may_skip=may_skip)
+
+        found = await _on_trial(begin, writing) if len(rows) >= bulk_limits.CALLS_MIN else None
+        return None if found is None else await self.after.all_rows(*found, writing)
+
+    async def columns(self, olds: Batch | None, rows: Batch, writing: Writing, *, may_skip: bool = True) -> Batch | None:
+        """Run the column forms."""
+
+        async def begin() -> tuple[Batch | None, Batch] | None:
+            return await self.step.try_columns(olds, await self.before.columns(olds, rows, writing), writing, may_skip=may_skip)
+
+        if (found := await _on_trial(begin, writing)) is None:
+            return None
+        return await self.after.columns(*found, writing) if found[1].num_rows else found[1]
+
+
+async def _on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) -> T | None:
+    """Do work that has no effects if it returns None.  The same holds after an error, which an earlier row's trigger may precede."""
+    if writing.is_disturbed:
+        return None
+    with numbers_on_trial(writing.run.execution) as give_back:
+        try:
+            found = await work()
+        except SqlError as error:
+            if not is_catchable(error):
+                raise
+            found = None
+        if found is None:
+            give_back()
+    return found
+
+
 class WriteSteps:
     """The steps of one action, or some adjacent ones.  Its methods raise SqlErrors and PortError."""
 
@@ -172,6 +241,15 @@ class WriteSteps:
         self.steps = [step for _, step in listed]
         self.has_columns = all(isinstance(step, ColumnStep) and step.has_columns for step in self.steps)
         self.is_row_by_row = any(step.is_row_by_row for step in self.steps)
+
+    @cached_property
+    def batched(self) -> BatchedSteps | None:
+        """The same steps for batches of rows, if only a `BatchStep` keeps the rows apart."""
+        places = [at for at, step in enumerate(self.steps) if step.is_row_by_row]
+        if len(places) != 1 or not isinstance(step := self.steps[places[0]], BatchStep):
+            return None
+        before, after = [WriteSteps(part, has_olds=self._has_olds) for part in (self._listed[: places[0]], self._listed[places[0] + 1 :])]
+        return BatchedSteps(before, step, after) if all(each.is_repeatable for each in before.steps) else None
 
     def cut(self, phase: Phase) -> "tuple[WriteSteps, WriteSteps]":
         """Return the steps before a phase, and the others."""
@@ -206,6 +284,8 @@ class WriteSteps:
 
     async def all_rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         """Do what `rows` does for any number of rows."""
+        if self.is_row_by_row and self.batched is not None and (found := await self.batched.rows(olds, rows, writing)) is not None:
+            return found
         made: list[Row] = []
         for part in slices(range(len(rows)), len(rows[0])) if rows else ():
             if not self.is_row_by_row:
@@ -232,6 +312,7 @@ class Scalars:
         self.nodes, self._columns, self._compile = scalars, columns, compile_
         self.positions = positions_of([each.name for each in columns])
         self.are_immediate = all(map(is_immediate, scalars))
+        self.have_effects = not self.are_immediate and has_effects(scalars)
         computed = [node for node in own_nodes(*scalars) if node.operands]
         self.may_be_heavy = bool(computed)
         """Whether they need a thread if the statement has large values."""

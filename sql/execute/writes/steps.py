@@ -30,7 +30,7 @@ from dsdb.sql.execute.operators.long_values import needs_thread
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.routing import Leaves, Route, descended, within_bounds
-from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, RowCode, Rows, Scalars, WriteStep, WriteSteps
+from dsdb.sql.execute.writes.step_forms import Batch, BatchStep, ColumnStep, Condition, Phase, RowCode, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.scalars import Scalar
@@ -50,10 +50,13 @@ from dsdb.storage.python_source import Source, tuple_of
 with deferrable_imports():
     import pyarrow.compute as pc
 
+    from dsdb.sql.bind.writes.trigger_fields import changed_by_triggers
+    from dsdb.sql.execute.operators.call_batches import BusyTable
     from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
     from dsdb.sql.execute.writes.column_values import ColumnValues
     from dsdb.sql.execute.writes.referring_rows import checking_lock
     from dsdb.sql.execute.writes.rules import ApplyRules
+    from dsdb.sql.execute.writes.trigger_batches import ChangedRows, columns_of_arrays, columns_of_rows, fire_before, queue_columns
 
 PENDING_BYTES_MAX = 2 << 20
 """Encoded rows that a write gathers, unless their unique keys must be checked together."""
@@ -62,13 +65,21 @@ PENDING_BYTES_MAX = 2 << 20
 class CompiledWrite:
     """The context that the actions of a write share.
 
-    scalars: those that it refers to by number; shares_table, calls_volatile: as of `Mutate`.
+    scalars: those that it refers to by number; shares_table, calls_volatile: as of `Mutate`; keeps_order: its source gives the column forms
+    the rows in the same order as the row forms, which triggers can see.
     """
 
     def __init__(
-        self, write: Write, scalars: Sequence[Scalar], compile_: Compiler, *, shares_table: bool = False, calls_volatile: bool = False
+        self,
+        write: Write,
+        scalars: Sequence[Scalar],
+        compile_: Compiler,
+        *,
+        shares_table: bool = False,
+        calls_volatile: bool = False,
+        keeps_order: bool = False,
     ) -> None:
-        self.write, self._scalars, self._compile = write, scalars, compile_
+        self.write, self._scalars, self._compile, self._keeps_order = write, scalars, compile_, keeps_order
         self._shares_table, self._calls_volatile = shares_table, calls_volatile
         self.leaves = None if write.partitions is None else Leaves(write, write.partitions, self._of_leaf)
         self.triggers = compile_triggers(write.triggers)
@@ -78,15 +89,23 @@ class CompiledWrite:
         assigned = [position for action in actions if action is not None and action.command == UPDATE for position in action.assigned]
         self.positions = write.rules.with_generated(assigned) if assigned else frozenset()
         """Of the columns that its updates may change."""
+        self._changeable = self.positions
+        """The same with those that BEFORE triggers may change.  These see generated columns as NULL, so all are computed again."""
+        if write.triggers is not None and self.triggers is not None and UPDATE in self.triggers.before_row:
+            self._changeable = self.positions.union(changed_by_triggers(write.triggers), self.triggers.generated)
 
     def beginning(self, *, reads_first: bool = False) -> Callable[[Run], Writing]:
         """Return the function that begins a run.  An AFTER trigger must not fire for a duplicate that only the commit would find."""
         reads_first = reads_first or (self.triggers is not None and self.triggers.has_after)
-        return partial(Writing, self.write.writer, self.triggers, self.positions, reads_first)
+        return partial(Writing, self.write.writer, self.triggers, self._changeable, reads_first)
 
     def steps(self, action: Action, given: Sequence[ResultColumn]) -> WriteSteps:
         """Compile an action over rows with some columns, which begin with the old row unless the action inserts."""
         return WriteSteps(() if action.command == NOTHING else list(self._listed(action, given)), has_olds=action.command != INSERT)
+
+    def steps_after_values(self, action: Action) -> WriteSteps:
+        """Compile an INSERT over rows that have a value for each column, but no numbers of sequences yet."""
+        return WriteSteps([each for each in self._listed(action, ()) if not isinstance(each[1], _Assign)])
 
     def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
         """Compile an action over whole rows that have been led to this leaf.  is_move: it deletes them here, for another leaf."""
@@ -121,16 +140,15 @@ class CompiledWrite:
         # Each row takes the other steps in its leaf.  Only the transition tables belong to the partitioned table.
         yield Phase.CHECK, Route(self.leaves, action, is_row_by_row=self._calls_volatile, shares_table=self._shares_table)
         if triggers is not None and triggers.queues_rows:
-            yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=False)
+            yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=False, keeps_order=False)
 
     def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, WriteStep]]:
-        write, triggers, command = self.write, self.triggers, action.command
-        # A BEFORE trigger may change any column.
-        may_change_any_column = triggers is not None and UPDATE in triggers.before_row
-        changeable = range(len(write.names)) if may_change_any_column else self.positions
+        write, triggers, command, changeable = self.write, self.triggers, action.command, self._changeable
         # Triggers see the defaults and numbers.  They may change any value, so all checks follow them.
         if triggers is not None and command in triggers.before_row:
-            yield Phase.COMPLETE, _BeforeTriggers(triggers, command)
+            # Uses of sequences and rules would see the order of the rows.
+            is_alone = write.is_ordered or write.table_rules
+            yield Phase.COMPLETE, _BeforeTriggers(triggers, command) if is_alone else _BatchedTriggers(triggers, action, write.target.rows)
         # Generated columns depend on the final values, and checks may read them.
         if command != DELETE and write.rules.generators:
             generators = {at: rule for at, rule in write.rules.generators.items() if command == INSERT or at in changeable}
@@ -165,7 +183,7 @@ class CompiledWrite:
                 yield Phase.STORE, _Exclusion(index, self.positions)
         if triggers is not None and triggers.queues_rows:
             # The events of MERGE follow the order of its rows, and not that of its actions.
-            yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=write.command == MERGE)
+            yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=write.command == MERGE, keeps_order=self._keeps_order)
 
     def scalars(self, numbers: Sequence[int], columns: Sequence[ResultColumn]) -> Scalars:
         """Compile some of the write's scalars over rows with some columns."""
@@ -186,6 +204,7 @@ class _Assign(ColumnStep):
         width, numbers = len(table.table.columns), {position: number for number, position in enumerate(action.positions)}
         self._values, self.may_be_heavy = values, values.may_be_heavy
         self._table, self._inserts, self.joins_runs = table, action.command == INSERT, values.are_immediate
+        self.is_repeatable = not values.have_effects
         self._pick = picker([width + numbers[at] if at in numbers else at for at in range(width)])
         """Returns the new row, given the old one followed by the assigned values."""
 
@@ -205,7 +224,7 @@ class _Number(ColumnStep):
         self._position, self._sequence, self._chosen = numbered
         self._column = table.columns[numbered.position]
         self._convert = assignment(BIGINT, self._column)
-        self.has_columns = numbered.rows is None
+        self.has_columns = self.is_repeatable = numbered.rows is None
 
     def _take(self, count: int, run: Run) -> Awaitable[Sequence[int]]:
         # Users can neither alter the sequence of row ids, nor see it by lastval().
@@ -238,6 +257,38 @@ class _BeforeTriggers(WriteStep):
         [row], deletes = rows, self._command == DELETE
         kept = await writing.fire_before(self._triggers, self._command, olds[0] if olds else None, None if deletes else row)
         return () if kept is None else rows if deletes else (kept,)
+
+
+class _BatchedTriggers(_BeforeTriggers, BatchStep):
+    """Does the same, and can try many rows at once."""
+
+    def __init__(self, triggers: TableTriggers, action: Action, table: TableRows) -> None:
+        super().__init__(triggers, action.command)
+        self._rows = table
+        self._busy = BusyTable(table.table, {each.sequence.sequence_id for each in action.numbered})
+
+    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, *, may_skip: bool) -> tuple[Rows, Rows] | None:
+        table, deletes = self._triggers.table, self._command == DELETE
+        changed = ChangedRows(np.arange(len(rows)), columns_of_rows(table, olds), () if deletes else columns_of_rows(table, rows))
+        kept = await fire_before(self._triggers, self._command, changed, writing.run.execution, self._busy, may_skip=may_skip)
+        if kept is None:
+            return None
+        places = kept.order.tolist()
+        news = [rows[at] for at in places] if deletes else list(zip(*[each.items() for each in kept.news]))
+        return [olds[at] for at in places] if olds else (), news
+
+    async def try_columns(self, olds: Batch | None, rows: Batch, writing: Writing, *, may_skip: bool) -> tuple[Batch | None, Batch] | None:
+        table, deletes = self._triggers.table, self._command == DELETE
+        if writing.changes is not None:
+            await writing.changes.wait_for_blocks()
+        old_columns, new_columns = [columns_of_arrays(table, () if each is None else each.columns) for each in (olds, rows)]
+        changed = ChangedRows(np.arange(rows.num_rows), old_columns, () if deletes else new_columns)
+        kept = await fire_before(self._triggers, self._command, changed, writing.run.execution, self._busy, may_skip=may_skip)
+        if kept is None:
+            return None
+        if len(kept.order) < rows.num_rows:
+            olds, rows = None if olds is None else olds.take(kept.order), rows.take(kept.order)
+        return olds, rows if deletes else table_batch(self._rows, [each.array() for each in kept.news])
 
 
 class _OfRules(ColumnStep):
@@ -297,6 +348,7 @@ class _Require(ColumnStep):
     def __init__(self, truth: Scalars, error: Callable[[], SqlError]) -> None:
         self._values, self.may_be_heavy = truth, truth.may_be_heavy
         self._error, self.joins_runs = error, truth.are_immediate
+        self.is_repeatable = not truth.have_effects
 
     def emit(self, code: RowCode) -> None:
         truths = code.values(self._values)
@@ -529,12 +581,19 @@ class _Exclusion(_QueuedEntries):
         return (new := changed.exclusive.get(self._rule)) is not None and new.groups is None
 
 
-class _AfterTriggers(WriteStep):
-    """Queues the AFTER triggers for rows, and the rows of transition tables."""
+class _AfterTriggers(ColumnStep):
+    """Queues the AFTER triggers for rows, and the rows of transition tables.  keeps_order: as of `CompiledWrite`."""
 
-    def __init__(self, triggers: TableTriggers, command: str, *, is_row_by_row: bool) -> None:
+    def __init__(self, triggers: TableTriggers, command: str, *, is_row_by_row: bool, keeps_order: bool) -> None:
         self._triggers, self._command, self.is_row_by_row = triggers, command, is_row_by_row
+        fired = triggers.after_row.get(command, ())
+        is_plain = all(each.sees_only_its_row and not each.may_wait and not each.awaits_condition for each in fired)
+        self.has_columns = keeps_order and is_plain and not is_row_by_row
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         await self._triggers.after(self._command, olds, () if self._command == DELETE else rows, writing.run.execution)
+        return rows
+
+    async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
+        await queue_columns(self._triggers, self._command, olds, None if self._command == DELETE else rows, writing.run.execution)
         return rows

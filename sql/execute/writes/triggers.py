@@ -9,10 +9,13 @@ Invariants:
 Not here: storing the rows between the triggers (`dsdb.sql.execute.writes.writing`).
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import cached_property
 
 import msgspec
+import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
@@ -43,6 +46,13 @@ from dsdb.sql.types.search.configurations import REGCONFIG, built_in_configurati
 from dsdb.sql.types.search.documents import TSVECTOR
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
+with deferrable_imports():
+    from dsdb.sql.execute.writes.set_scalars import SetScalar
+
+QUEUED_SHARE = 4
+"""The rows that wait for AFTER triggers in Arrow form may take this part of the memory for queries."""
+PAUSE_EVENTS = 32
+"""Other tasks run after this many events."""
 COMMANDS = (INSERT, UPDATE, DELETE, TRUNCATE)
 """The order of the BEFORE triggers of a statement with several commands.  Its AFTER triggers fire in reverse."""
 
@@ -54,18 +64,26 @@ class Trigger:
     """A trigger for one command, compiled.  Implements `queue.Handler`."""
 
     def __init__(self, bound: BoundTrigger, table: "TableTriggers", columns: Sequence[str]) -> None:
-        self.constraint, self.command, self._call, condition = bound
+        self.constraint, self.command, self.call, condition = bound
         self.table_id = table.table.table_id
-        self._table = table
+        self.table = table
         self._operation = self.command.upper()
         self.has_condition = condition is not None
-        is_awaited = condition is not None and not is_immediate(condition)
+        self.awaits_condition = is_awaited = condition is not None and not is_immediate(condition)
         self._holds = None if condition is None or is_awaited else compile_scalar(condition, positions_of(columns))
         self._awaited = compile_awaited(condition, columns, no_query) if condition is not None and is_awaited else None
+        self._immediate_condition = None if is_awaited else condition
+        self.may_wait = self.constraint.is_deferrable
+        self.sees_only_its_row = self.constraint.is_row and not (self.constraint.old_table or self.constraint.new_table)
+
+    @cached_property
+    def set_condition(self) -> "SetScalar | None":
+        """WHEN, for a batch of rows; None if it calls a routine."""
+        return None if self._immediate_condition is None else SetScalar(self._immediate_condition)
 
     async def holds(self, old: Row | None, new: Row | None, execution: Execution) -> bool:
         """Evaluate WHEN."""
-        both = (old or self._table.no_row) + (new or self._table.no_row)
+        both = (old or self.table.no_row) + (new or self.table.no_row)
         if self._awaited is not None:
             return await self._awaited(both, begin_run(execution)) is True
         return self._holds is None or self._holds(both, execution.parameters) is True
@@ -74,12 +92,17 @@ class Trigger:
         self, old: Row | None, new: Row | None, execution: Execution, store: StoreRows | None = None, inputs: StatementInputs = NO_INPUTS
     ) -> Awaitable[Row | None]:
         """Call the function.  Return its row, without the hidden columns.  inputs: its transition tables."""
-        table, trigger = self._table, self.constraint
+        table, trigger = self.table, self.constraint
         if table.visible is not None:
             old, new = old and table.visible(old), new and table.visible(new)
-        if self._call is None:
+        if self.call is None:
             return fire_built_in(trigger, table.table, self.command, old, new, execution)
-        event = TriggerEvent(
+        return execution.services.call_routine(execution, self.call, (), self.event(old, new, store, inputs))
+
+    def event(self, old: Row | None, new: Row | None, store: StoreRows | None = None, inputs: StatementInputs = NO_INPUTS) -> TriggerEvent:
+        """Return why its function is called."""
+        table, trigger = self.table, self.constraint
+        return TriggerEvent(
             name=trigger.name,
             when=trigger.timing,
             level="ROW" if trigger.is_row else "STATEMENT",
@@ -93,22 +116,21 @@ class Trigger:
             inputs=inputs,
             store_rows=store,
         )
-        return execution.services.call_routine(execution, self._call, (), event)
 
     async def handle(self, values: Row, execution: Execution) -> None:
         """Fire it as an AFTER trigger.  values: of the old row and the new row, as far as the command has them."""
-        trigger, width = self.constraint, len(self._table.no_row)
+        trigger, width = self.constraint, len(self.table.no_row)
         old = values[:width] if trigger.is_row and self.command != INSERT else None
         new = values[-width:] if trigger.is_row and self.command != DELETE else None
         if trigger.is_deferrable and execution.draft is not None:
             # The transaction may have replaced the function since the write.
             replaced = BoundTrigger(trigger, self.command, call_of_trigger(trigger, execution.catalog), None)
-            await Trigger(replaced, self._table, ()).fire(old, new, execution)
+            await Trigger(replaced, self.table, ()).fire(old, new, execution)
             return
         given = []
         for name, is_new in ((trigger.old_table, False), (trigger.new_table, True)):
             if name is not None:
-                given.append(await self._table.transition_table(self.command, name, execution, is_new=is_new))
+                given.append(await self.table.transition_table(self.command, name, execution, is_new=is_new))
         await self.fire(old, new, execution, inputs=inputs_of(tuple(given), None) if given else NO_INPUTS)
 
 
@@ -118,11 +140,12 @@ class TableTriggers:
     def __init__(self, bound: BoundTriggers) -> None:
         self.table, self.schema = table, _ = bound.table, bound.schema
         self.row_type = row_type_of(table)
+        self.condition_columns = bound.columns
         self.no_row: Row = (None,) * len(table.columns)
-        self._shown = [position for position, column in enumerate(table.columns) if not column.hidden]
-        self.visible = picker(self._shown) if len(self._shown) < len(table.columns) else None
+        self.shown = [position for position, column in enumerate(table.columns) if not column.hidden]
+        self.visible = picker(self.shown) if len(self.shown) < len(table.columns) else None
         """Returns a row without its hidden columns; None if it has none."""
-        self._generated = [position for position, column in enumerate(table.columns) if column.generated is not None]
+        self.generated = [position for position, column in enumerate(table.columns) if column.generated is not None]
         triggers = [Trigger(each, self, bound.columns) for each in bound.triggers]
         self.before_row = _by_command(triggers, INSTEAD_OF if table.is_view else BEFORE, is_row=True)
         self.after_row = _by_command(triggers, AFTER, is_row=True)
@@ -148,9 +171,9 @@ class TableTriggers:
         self, command: str, old: Row | None, new: Row | None, execution: Execution, store: StoreRows | None = None
     ) -> Row | None:
         """Fire the BEFORE or INSTEAD OF triggers for a row.  Return the row to write or delete; None to skip it."""
-        if new is not None and self._generated:
-            new = tuple([None if position in self._generated else value for position, value in enumerate(new)])
         for trigger in self.before_row[command]:
+            if new is not None and self.generated:
+                new = tuple([None if position in self.generated else value for position, value in enumerate(new)])
             if trigger.has_condition and not await trigger.holds(old, new, execution):
                 continue
             returned = await trigger.fire(old, new, execution, store)
@@ -162,7 +185,7 @@ class TableTriggers:
 
     def _with_hidden(self, returned: Row, whole: Row) -> Row:
         row = list(whole)
-        for position, value in zip(self._shown, returned):
+        for position, value in zip(self.shown, returned):
             row[position] = value
         return tuple(row)
 
@@ -181,6 +204,35 @@ class TableTriggers:
         if events:
             queue.add(events)
 
+    async def keep_columns(self, command: str, olds: pa.RecordBatch | None, news: pa.RecordBatch | None, execution: Execution) -> None:
+        """Keep written rows in Arrow form for the transition tables.  Raises DiskFullError."""
+        for is_new, rows, commands in ((False, olds, self._keeps_old), (True, news, self._keeps_new)):
+            if rows is not None and command in commands:
+                transition = self._transition(command, execution)
+                await self._to_arrow(transition, execution, is_new=is_new)
+                transition.parts[is_new].append(await self.spooled(rows.select(self.shown), execution))
+
+    async def spooled(self, rows: pa.RecordBatch, execution: Execution) -> pa.Table:
+        """Return rows that wait for the end of the statement.  They are in a file if its memory is used up."""
+        queue = execution.open_queue()
+        queue.spool = queue.spool or execution.services.duckdb.spool(share=QUEUED_SHARE)
+        with queue.spool.part(rows.schema) as part:
+            await part.add(rows)
+            return await part.finish()
+
+    async def _to_arrow(self, transition: Transition, execution: Execution, *, is_new: bool) -> None:
+        """Move the tuples of a transition table to its Arrow parts."""
+        rows, shown = transition.take_rows(is_new=is_new), list[Row]()
+        for part in slices(rows, len(self.shown)):
+            shown += part if self.visible is None else map(self.visible, part)
+            await turn()
+        if shown or not transition.parts[is_new]:
+            transition.parts[is_new].append(await table_of(Result("", columns=self._shown_columns, rows=shown), execution))
+
+    @property
+    def _shown_columns(self) -> tuple[ResultColumn, ...]:
+        return tuple([ResultColumn(self.table.columns[at].name, self.table.columns[at].type) for at in self.shown])
+
     async def end(self, execution: Execution) -> None:
         """Queue the AFTER triggers for the statement."""
         for command, triggers in reversed(self._after_statement.items()):
@@ -197,17 +249,21 @@ class TableTriggers:
         """Return the old or new rows of a statement that has written all its rows, as a table for a trigger's statements."""
         transition = self._transition(command, execution)
         if is_new not in transition.tables:
-            columns = [ResultColumn(self.table.columns[at].name, self.table.columns[at].type) for at in self._shown]
-            rows = transition.new if is_new else transition.old
-            shown: list[Row] = []
-            for part in slices(rows, len(columns)):
-                shown += part if self.visible is None else map(self.visible, part)
-                await turn()
-            found = await table_of(Result("", columns=tuple(columns), rows=shown), execution)
+            await self._to_arrow(transition, execution, is_new=is_new)
+            columns, [first, *others] = self._shown_columns, transition.parts[is_new]
+            found = pa.concat_tables([first, *[each.rename_columns(first.column_names).cast(first.schema) for each in others]])
             transition.tables[is_new] = GivenTable(
                 number=0, name="", is_transition=True, columns=tuple([(each.name, each.type) for each in columns]), table=found
             )
         return msgspec.structs.replace(transition.tables[is_new], name=name)
+
+
+async def run_events(events: Iterable[Event], execution: Execution) -> None:
+    """Run queued events, one after another."""
+    for number, event in enumerate(events, start=1):
+        await event[0].handle(event[1:], execution)
+        if not number % PAUSE_EVENTS:
+            await turn()
 
 
 def compile_triggers(bound: BoundTriggers | None) -> TableTriggers | None:

@@ -60,10 +60,11 @@ class Node(msgspec.Struct, kw_only=True):
 
 
 class Summary(NamedTuple):
-    """The times of EXPLAIN ANALYZE.  run_s: of the operators; times: of the whole statement."""
+    """The times of EXPLAIN ANALYZE.  run_s: of the operators; times: of the whole statement; routines: how each has run for many rows."""
 
     run_s: float
     times: Times
+    routines: Sequence[str] = ()
 
 
 def text_of(root: Node, options: ExplainOptions, summary: Summary | None) -> list[str]:
@@ -71,7 +72,8 @@ def text_of(root: Node, options: ExplainOptions, summary: Summary | None) -> lis
     details = dict(root.details)
     ending = [f"Executor: {details.pop('Executor')}"] if "Executor" in details else []
     if summary is not None:
-        ending = [*_time_lines(summary.times), *_python_lines(_python_work(root)), *ending, f"Execution Time: {summary.run_s * 1e3:.3f} ms"]
+        ending = [*_time_lines(summary.times), *_python_lines(_python_work(root)), *summary.routines, *ending]
+        ending.append(f"Execution Time: {summary.run_s * 1e3:.3f} ms")
     return [*_lines(msgspec.structs.replace(root, details=details), options), *ending]
 
 

@@ -14,6 +14,7 @@ from dsdb.sql.routines.plpgsql.activation import Activation, Typed
 from dsdb.sql.routines.plpgsql.code import LENGTHS_MAX, PieceWriter, Step, awaiting
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Reference, Scope, Variable
+from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun
 from dsdb.sql.routines.plpgsql.variables import check_assignable, converted, nulls_of, read, reference_target, variable_target
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.hstore import HSTORE
@@ -39,13 +40,23 @@ def compile_assignment(statement: syntax.Assignment, scope: Scope) -> Step:
         type_, old = read(whole, run)
         await assign(run, type_, await _with_part(run, type_, old, path, (given, value)))
 
-    return awaiting(assign_part if path else assign, expression) if path or fields else assigning(variable, expression)
+    if path:
+        return awaiting(assign_part, expression)
+    return awaiting(assign, expression).with_set_form(_for_set(whole, expression)) if fields else assigning(variable, expression)
+
+
+def _for_set(target: Reference, expression: Expression) -> SetForm:
+    async def assign(run: SetRun) -> None:
+        await run.assign(target, await run.value(expression))
+
+    return assign
 
 
 def assigning(variable: Variable, expression: Expression) -> Step:
     """Return the step that assigns a whole variable."""
+    for_set = _for_set(Reference(variable, ()), expression)
     if variable.is_flexible or variable.is_not_null:
-        return awaiting(variable_target(variable), expression)
+        return awaiting(variable_target(variable), expression).with_set_form(for_set)
 
     def write(writer: PieceWriter) -> None:
         value = writer.value(expression, variable.type)
@@ -53,7 +64,7 @@ def assigning(variable: Variable, expression: Expression) -> Step:
             writer.source.line(f"if {value} is not None: run.count_memory({variable.slot}, {value})")
         writer.source.line(f"v[{variable.slot}] = {value}")
 
-    return Step(write)
+    return Step(write, 1, for_set)
 
 
 def _subscript(written: syntax.Subscript, scope: Scope) -> _Subscript:

@@ -8,23 +8,30 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+import numpy as np
+
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.routines.polymorphism import example_of, is_polymorphic
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
+from dsdb.sql.execute.operators.call_batches import Returned
+from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.parse.plpgsql.statements import parse_program
+from dsdb.sql.routines.batches.batch import Batch
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, SetRows
 from dsdb.sql.routines.plpgsql.code import Piece
 from dsdb.sql.routines.plpgsql.declarations import is_supported
 from dsdb.sql.routines.plpgsql.queries import in_time
-from dsdb.sql.routines.plpgsql.returns import has_implicit_result, outputs_of
+from dsdb.sql.routines.plpgsql.returns import has_implicit_result, outputs_for_set, outputs_of
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope, Unit
+from dsdb.sql.routines.plpgsql.set_run import SetRun
 from dsdb.sql.routines.plpgsql.statements import compile_block
 from dsdb.sql.routines.plpgsql.variables import opened
 from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, TRIGGER, VOID, SqlType, array_of
@@ -198,6 +205,32 @@ class PlpgsqlBody:
         finally:
             nesting.innermost = run.caller
         return outputs_of(run, unit) if unit.outputs and not self._call.routine.returns_set else run.result
+
+    async def run_for_set(self, frame: Frame, batch: Batch, order: Places, arguments: Sequence[CallValues]) -> Returned:
+        """See `SetBody`."""
+        compiled, event = self._last, frame.trigger
+        if compiled is None or (compiled.unit.lookups and frame.context() != self._last_context):
+            compiled = await self._compiled_for(frame)
+        unit, nesting = compiled.unit, frame.nesting
+        if (event is None) == (self._call.result == TRIGGER) or RECORD in [each.type for each in arguments]:
+            raise OutOfStepError(f"{compiled.name} gets a record, or is no trigger here")
+        run = SetRun(frame, compiled.name, unit.types.copy(), batch, order)
+        for slot, values in zip(compiled.input_slots if event is None else (_NEW_SLOT, _OLD_SLOT), arguments):
+            run.types[slot], run.values[slot] = values.type, values
+        for slot, read in compiled.of_trigger:
+            run.values[slot] = CallValues.same(run.types[slot], event and read(event), len(order))
+        run.caller, nesting.innermost = nesting.innermost, run
+        try:
+            await compiled.piece.step.for_set(run)
+        except OutOfStepError as error:
+            raise OutOfStepError(f"{compiled.name}{run.place} {str(error) or 'does more than to read'}") from None
+        finally:
+            nesting.innermost = run.caller
+        if has_implicit_result(unit):
+            return [(np.arange(len(order)), [outputs_for_set(run, unit, len(order))])]
+        if len(run.active):
+            raise OutOfStepError(f"{compiled.name} ends without RETURN")
+        return run.returned
 
     def _begin(self, run: Activation, input_slots: Sequence[int], arguments: Sequence[Datum]) -> None:
         call = self._call

@@ -36,6 +36,7 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, ITEMS_MAX
 from dsdb.sql.routines.frame import STEP_WORK, Frame, may_have_long_items
 from dsdb.sql.routines.plpgsql.activation import Activation, Jump
 from dsdb.sql.routines.plpgsql.queries import Expression
+from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun, no_set_form
 from dsdb.sql.routines.plpgsql.variables import converted, place_of
 from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.session.state.result import Parameter
@@ -57,10 +58,18 @@ LENGTHS_MAX = {Kind.TEXT: BYTES_MAX, Kind.BYTES: BYTES_MAX, Kind.ARRAY: ITEMS_MA
 
 
 class Step(NamedTuple):
-    """Some statements.  size: their number, with their conditions, in the function that they are written into."""
+    """Some statements.  size: their number, with their conditions, in the function that they are written into.
+
+    for_set: runs them for a batch of calls.
+    """
 
     write: "Callable[[PieceWriter], object]"
     size: int = 1
+    for_set: SetForm = no_set_form
+
+    def with_set_form(self, for_set: SetForm) -> "Step":
+        """Return it with a form for a batch of calls."""
+        return self._replace(for_set=for_set)
 
 
 class _Code(msgspec.Struct, eq=False):
@@ -86,7 +95,7 @@ class Piece:
     """Statements that run as one function.  loop: the target of its turn's item, and the jump to its next turn, if it is a loop's body."""
 
     def __init__(self, step: Step, loop: tuple[str, Jump] | None = None) -> None:
-        self._step = step
+        self.step = step
         self._loop = loop
         self._first: Callable[..., Awaitable[Jump | None]] | None = None
         """The function without inlined scalars, which serves all contexts."""
@@ -118,13 +127,13 @@ class Piece:
         context = frame.context()
         code = self._codes.get(context)
         if code is None:
-            self._first = self._first or PieceWriter(frame, None, self._loop).function(self._step)
+            self._first = self._first or PieceWriter(frame, None, self._loop).function(self.step)
             code = _Code(self._first, NODES_PER_WORK, REQUESTS_MIN)
             # Functions of constraints run in several threads, so the dict is replaced.
             self._codes = dict([*self._codes.items(), (context, code)][-CONTEXTS_MAX:])
         elif code.requests >= code.requests_max:
             writer = PieceWriter(frame, code.types, self._loop)
-            code = self._codes[context] = _Code(writer.function(self._step), writer.nodes, code.requests * REQUESTS_FACTOR)
+            code = self._codes[context] = _Code(writer.function(self.step), writer.nodes, code.requests * REQUESTS_FACTOR)
         return code
 
 
@@ -237,23 +246,42 @@ def awaiting(function: Callable[..., Awaitable[object]], *expressions: Expressio
 
 def jumping(jump: Jump) -> Step:
     """Return the step that jumps."""
-    return Step(lambda writer: writer.jump(jump))
+
+    async def for_set(run: SetRun) -> None:
+        run.jump(jump)
+
+    return Step(lambda writer: writer.jump(jump), 1, for_set)
 
 
 def apart(step: Step, end: Jump | None = None) -> Step:
     """Return a step that runs another as a piece of its own.  end: a jump that ends only this piece."""
     piece = Piece(step)
-    return Step(lambda writer: writer.call_piece(piece.run, end))
+
+    async def for_set(run: SetRun) -> None:
+        await step.for_set(run)
+        run.rejoin(() if end is None else run.jumped.pop(end, ()))
+
+    return Step(lambda writer: writer.call_piece(piece.run, end), 1, for_set)
 
 
 def at_place(place: str, step: Step) -> Step:
     """Return a step that first notes its place, for the contexts of errors."""
-    return joined([Step(lambda writer: writer.source.line(f"run.place = {writer.source.bind(place, 'place')}"), 0), step])
+
+    async def for_set(run: SetRun) -> None:
+        run.place = place
+
+    return joined([Step(lambda writer: writer.source.line(f"run.place = {writer.source.bind(place, 'place')}"), 0, for_set), step])
 
 
 def joined(steps: Sequence[Step]) -> Step:
     """Return the step that runs others in their order, in the same function."""
-    return Step(lambda writer: [step.write(writer) for step in steps], sum([step.size for step in steps]))
+
+    async def for_set(run: SetRun) -> None:
+        for step in steps:
+            if len(run.active):
+                await step.for_set(run)
+
+    return Step(lambda writer: [step.write(writer) for step in steps], sum([step.size for step in steps]), for_set)
 
 
 def in_order(steps: Sequence[Step]) -> Step:

@@ -1,14 +1,23 @@
 """Compiles the statements that run SQL: plain ones with INTO, PERFORM, EXECUTE and CALL."""
 
+from collections.abc import Sequence
+
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.condition_names import condition_error
 from dsdb.sql.errors import SqlError, SqlSyntaxError
+from dsdb.sql.execute.operators.call_values import CallValues
+from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement, has_extra_check
+from dsdb.sql.routines.plpgsql.code import Step, awaiting
 from dsdb.sql.routines.plpgsql.queries import Query, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Scope
-from dsdb.sql.routines.plpgsql.variables import Target, check_assignable, nulls_of, reference_target, row_target
+from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun, no_set_form
+from dsdb.sql.routines.plpgsql.variables import Target, check_assignable, is_row_target, nulls_of, reference_target, row_target
+from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Result
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import BOOL
 
 _WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE")
 
@@ -18,7 +27,7 @@ def _count_rows(result: Result) -> int:
     return len(result.rows or ()) if result.row_count is None else result.row_count
 
 
-def compile_command(statement: syntax.Command, scope: Scope) -> CompiledStatement:
+def compile_command(statement: syntax.Command, scope: Scope) -> Step:
     """Compile a statement in SQL, or EXECUTE."""
     if statement.into is not None:
         return _with_into(statement, statement.into, scope)
@@ -34,10 +43,46 @@ def compile_command(statement: syntax.Command, scope: Scope) -> CompiledStatemen
         if is_static and result.tag.startswith(_WRITES):
             run.values[FOUND_SLOT] = run.row_count > 0
 
-    return command
+    async def for_set(run: SetRun) -> None:
+        if not isinstance(query, Query) or not (planned := await run.statement(query)).is_write:
+            raise OutOfStepError("is no plain write")
+        run.sql = query.line
+        if await planned.write():
+            run.store(FOUND_SLOT, CallValues.same(BOOL, True, len(run.active)))
+        else:
+            run.forget(FOUND_SLOT)
+        run.sql = None
+
+    return awaiting(command).with_set_form(for_set)
 
 
-def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> CompiledStatement:
+async def _rows_for_set(run: SetRun, query: Query, wanted: int) -> tuple[Result, list[Sequence[Row]]]:
+    """Run a query for a batch, and set FOUND.  Return a result with its columns, and the rows of each call."""
+    if (planned := await run.statement(query)).is_write:
+        raise OutOfStepError("uses the result of a write")
+    run.sql = query.line
+    found, run.sql = await planned.rows(wanted), None
+    run.store(FOUND_SLOT, CallValues.of_items(BOOL, list(map(bool, found))))
+    return Result("", planned.columns), found
+
+
+def _into_for_set(query: Query, into: syntax.Into, scope: Scope) -> SetForm:
+    targets, is_row = list(map(scope.reference, into.targets)), is_row_target(into.targets, scope)
+
+    async def for_set(run: SetRun) -> None:
+        is_checked = into.is_strict or has_extra_check(run.frame.execution.session.settings, "too_many_rows")
+        result, found = await _rows_for_set(run, query, 2 if is_checked else 1)
+        if (is_checked and set(map(len, found)) != {1}) or not (is_row or len(targets) == len(result.columns)):
+            raise OutOfStepError("finds another number of rows or columns than it needs")
+        nulls = nulls_of(type_ := row_type_of_result(result))
+        values = CallValues.of_items(type_, [rows[0] if rows else nulls for rows in found])
+        for target, own in zip(targets, [values] if is_row else values.fields_or_nulls()):
+            await run.assign(target, own)
+
+    return for_set
+
+
+def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> Step:
     query, assign, prints_parameters = query_of(statement.query, scope), row_target(into.targets, scope), scope.unit.prints_parameters
     is_static = isinstance(query, Query)
 
@@ -64,7 +109,7 @@ def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> Co
         type_ = row_type_of_result(result)
         await assign(run, type_, rows[0] if rows else nulls_of(type_))
 
-    return command_into
+    return awaiting(command_into).with_set_form(_into_for_set(query, into, scope) if isinstance(query, Query) else no_set_form)
 
 
 def _wrong_count(count: int, *, is_static: bool) -> SqlError:
@@ -74,7 +119,7 @@ def _wrong_count(count: int, *, is_static: bool) -> SqlError:
     return condition_error("too_many_rows", "query returned more than one row", hint=hint)
 
 
-def compile_perform(statement: syntax.Perform, scope: Scope) -> CompiledStatement:
+def compile_perform(statement: syntax.Perform, scope: Scope) -> Step:
     """Compile PERFORM."""
     query = Query(statement.query, scope)
 
@@ -82,7 +127,7 @@ def compile_perform(statement: syntax.Perform, scope: Scope) -> CompiledStatemen
         run.row_count = _count_rows(await (await query.prepared(run)).run(run, 1))
         run.values[FOUND_SLOT] = run.row_count > 0
 
-    return perform
+    return awaiting(perform).with_set_form(lambda run: _rows_for_set(run, query, ALL))
 
 
 def compile_call(statement: syntax.Call, scope: Scope) -> CompiledStatement:

@@ -22,6 +22,7 @@ from dsdb.sql.routines.plpgsql.assignments import assigning
 from dsdb.sql.routines.plpgsql.code import Step, at_place, awaiting, joined
 from dsdb.sql.routines.plpgsql.queries import Expression, Query
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Level, Scope, Variable
+from dsdb.sql.routines.plpgsql.set_run import SetRun
 from dsdb.sql.routines.plpgsql.variables import variable_target
 from dsdb.sql.types.sql_type import REFCURSOR, UNKNOWN, SqlType, array_of
 
@@ -86,7 +87,11 @@ def _declaring(scope: Scope, name: syntax.Name, variable: Variable) -> Scope:
 
 def _initializer(variable: Variable, default: Expression | None, line: int) -> Step:
     first = variable.type, None if variable.cursor is None else variable.name
-    steps = [Step(lambda writer: writer.source.line(f"t[{variable.slot}], v[{variable.slot}] = {writer.source.bind(first)}"))]
+
+    async def declare(run: SetRun) -> None:
+        run.declare(variable)
+
+    steps = [Step(lambda writer: writer.source.line(f"t[{variable.slot}], v[{variable.slot}] = {writer.source.bind(first)}"), 1, declare)]
     if variable.cursor is not None:
         is_named = "run.frame.execution.session.settings.postgres.names_bound_cursors"
         steps.append(Step(lambda writer: writer.source.line(f"if not {is_named}: v[{variable.slot}] = None")))

@@ -1,15 +1,19 @@
 """Compiles RAISE, ASSERT and GET DIAGNOSTICS."""
 
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
 
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.condition_names import RaisedError, codes_of, condition_error, is_sqlstate
 from dsdb.sql.errors import NullNotAllowedError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement
+from dsdb.sql.routines.plpgsql.code import Step, awaiting
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Scope
+from dsdb.sql.routines.plpgsql.set_run import SetRun
 from dsdb.sql.routines.plpgsql.variables import scalar_target
+from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.sql_type import BIGINT, BOOL, OID, TEXT
 
@@ -39,32 +43,52 @@ async def _raise_again(run: Activation) -> None:
     raise run.described
 
 
-def compile_raise(statement: syntax.Raise, scope: Scope) -> CompiledStatement:
+def compile_raise(statement: syntax.Raise, scope: Scope) -> Step:
     """Compile RAISE."""
     if statement.condition is None and not statement.pieces and not statement.options:
-        return _raise_again
-    values = [Expression(value, scope) for value in statement.values]
-    options = [(option.name, Expression(option.value, scope)) for option in statement.options]
+        return awaiting(_raise_again)
+    expressions = [Expression(each, scope) for each in (*statement.values, *[option.value for option in statement.options])]
 
     async def raise_message(run: Activation) -> None:
-        given = {} if statement.condition is None else {"errcode": statement.condition}
-        if statement.pieces:
-            texts = [await value.text_value(run) for value in values]
-            rest = [("<NULL>" if text is None else text) + piece for text, piece in zip(texts, statement.pieces[1:])]
-            given["message"] = "".join([statement.pieces[0], *rest])
-        for name, expression in options:
-            text = await expression.text_value(run)
-            if text is None:
-                raise NullNotAllowedError("RAISE statement option cannot be null")
-            if name in given:
-                raise SqlSyntaxError(f"RAISE option already specified: {name.upper()}")
-            given[name] = text
-        error = _error_of(statement.level, given)
+        error = await _raised(statement, (await each.text_value(run) for each in expressions))
         if statement.level == "exception":
             raise error
-        run.frame.notice(Notice(error.message, error.sqlstate, statement.level.upper(), error.detail, error.hint, "\n".join(run.stack())))
+        run.frame.notice(_notice_of(statement, error, run))
 
-    return raise_message
+    async def for_set(run: SetRun) -> None:
+        if statement.level == "exception":
+            raise OutOfStepError("raises an error")
+        columns, notices = [await run.value(each) for each in expressions], list[Notice]()
+        is_shown = run.frame.execution.session.shows(statement.level.upper())
+        for row in (list(zip(*[each.items() for each in columns])) or [()] * len(run.active)) if is_shown or statement.options else ():
+            texts = (None if value is None else await run.text_of(each.type, value) for each, value in zip(columns, row))
+            notices.append(_notice_of(statement, await _raised(statement, texts), run))
+            await run.frame.pause()
+        if is_shown:
+            run.batch.hold_notices(run.frame, run.calls.order, notices)
+
+    return awaiting(raise_message).with_set_form(for_set)
+
+
+async def _raised(statement: syntax.Raise, texts: AsyncGenerator[str | None, None]) -> SqlError:
+    """Return the error or the notice of RAISE.  texts: of its values, and then of its options."""
+    given = {} if statement.condition is None else {"errcode": statement.condition}
+    async with aclosing(texts):
+        if statement.pieces:
+            values = [await anext(texts) for _ in statement.values]
+            rest = [("<NULL>" if text is None else text) + piece for text, piece in zip(values, statement.pieces[1:])]
+            given["message"] = "".join([statement.pieces[0], *rest])
+        for option in statement.options:
+            if (text := await anext(texts)) is None:
+                raise NullNotAllowedError("RAISE statement option cannot be null")
+            if option.name in given:
+                raise SqlSyntaxError(f"RAISE option already specified: {option.name.upper()}")
+            given[option.name] = text
+    return _error_of(statement.level, given)
+
+
+def _notice_of(statement: syntax.Raise, error: SqlError, run: Activation) -> Notice:
+    return Notice(error.message, error.sqlstate, statement.level.upper(), error.detail, error.hint, "\n".join(run.stack()))
 
 
 def _error_of(level: str, given: dict[str, str]) -> SqlError:
@@ -77,7 +101,7 @@ def _error_of(level: str, given: dict[str, str]) -> SqlError:
     return error
 
 
-def compile_assert(statement: syntax.Assert, scope: Scope) -> CompiledStatement:
+def compile_assert(statement: syntax.Assert, scope: Scope) -> Step:
     """Compile ASSERT."""
     condition = Expression(statement.condition, scope)
     message = None if statement.message is None else Expression(statement.message, scope)
@@ -87,7 +111,11 @@ def compile_assert(statement: syntax.Assert, scope: Scope) -> CompiledStatement:
             text = None if message is None else await message.text_value(run)
             raise condition_error("assert_failure", "assertion failed" if text is None else text)
 
-    return check
+    async def for_set(run: SetRun) -> None:
+        if run.setting("check_asserts") == "on" and not (await run.converted(await run.value(condition), BOOL)).truths().all():
+            raise OutOfStepError("fails")
+
+    return awaiting(check).with_set_form(for_set)
 
 
 def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> CompiledStatement:

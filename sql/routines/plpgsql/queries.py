@@ -105,7 +105,7 @@ class Query:
         self._is_cursor = is_cursor
         self._text = prefix + sql.text
         self._offset = sql.offset - len(prefix)
-        self._line: str | None = f'SQL statement "{sql.text}"'
+        self.line: str | None = f'SQL statement "{sql.text}"'
         self._scope = scope
         self._statement: NestedStatement | None = None
         self.references: Sequence[Reference] = ()
@@ -133,11 +133,15 @@ class Query:
                 error.position = error.position and error.position + self._offset
                 raise
 
+    async def statement(self, run: Activation) -> NestedStatement:
+        """Return its statement, and parse it if need be."""
+        return self._statement or await _within(run, self.line, in_time(self._text, self._parse))
+
     async def prepared(self, run: Activation) -> Prepared:
         """Return its statement with the present values."""
-        statement = self._statement or await _within(run, self._line, in_time(self._text, self._parse))
+        statement = self._statement or await self.statement(run)
         parameters = [Parameter(*read(each, run)) for each in self.references]
-        return Prepared(statement, parameters, self._line, zip(map(itemgetter(-1), statement.variables), parameters))
+        return Prepared(statement, parameters, self.line, zip(map(itemgetter(-1), statement.variables), parameters))
 
 
 class Expression(Query):
@@ -148,31 +152,31 @@ class Expression(Query):
         line = f'SQL expression "{sql.text}"' if assignment is None else f'PL/pgSQL assignment "{assignment}"'
         super().__init__(sql, scope, prefix=_SELECT)
         # As in PostgreSQL, the context has no line for an expression without a query.
-        self._line = line if _QUERY_WORD.search(sql.text) else None
+        self.line = line if _QUERY_WORD.search(sql.text) else None
         self._written = assignment or sql.text
         self._what = "query" if assignment is None else "assignment source"
         # A variable or a plain constant needs no plan.
         found = None if sql.name is None else scope.find(sql.name.parts)
-        self._variable = found if found is not None and len(found.fields) <= 1 else None
+        self.variable = found if found is not None and len(found.fields) <= 1 else None
         is_integer = sql.text.isascii() and sql.text.isdecimal() and len(sql.text) <= _INT_DIGITS_MAX
-        self._constant = (INT, int(sql.text)) if is_integer else _CONSTANTS.get(sql.text.lower())
-        self.references = () if self._variable is None else (self._variable,)
+        self.constant = (INT, int(sql.text)) if is_integer else _CONSTANTS.get(sql.text.lower())
+        self.references = () if self.variable is None else (self.variable,)
 
     def scalar(self, frame: Frame, parameters: Sequence[Parameter]) -> tuple[SqlType, Scalar | None]:
         """Return its type and its bound form for the types of some parameters; None if it has not run yet, or must wait."""
-        if self._variable is not None:
+        if self.variable is not None:
             return parameters[0].type, scalars.Parameter(1, type=parameters[0].type)
-        if self._constant is not None:
-            return self._constant[0], scalars.constant(self._constant[1], self._constant[0])
+        if self.constant is not None:
+            return self.constant[0], scalars.constant(self.constant[1], self.constant[0])
         found = None if self._statement is None else frame.scalar(self._statement, parameters)
         return (UNKNOWN, None) if found is None else (found.type, found.scalar)
 
     def nowait(self, run: Activation) -> Typed | None:
         """Return its value, or None if that needs `wait_value`."""
-        if self._variable is not None:
-            return read(self._variable, run)
-        if self._constant is not None or self._statement is None:
-            return self._constant
+        if self.variable is not None:
+            return read(self.variable, run)
+        if self.constant is not None or self._statement is None:
+            return self.constant
         return run.frame.evaluate_nowait(self._statement, [Parameter(*read(each, run)) for each in self.references])
 
     async def value(self, run: Activation) -> Typed:

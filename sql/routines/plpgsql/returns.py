@@ -4,12 +4,15 @@ from contextlib import aclosing
 from typing import Any
 
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError
+from dsdb.sql.execute.operators.call_values import CallValues
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, RETURN, Activation, CompiledStatement
 from dsdb.sql.routines.plpgsql.code import Step, awaiting, joined, jumping
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Scope, Unit
+from dsdb.sql.routines.plpgsql.set_run import SetRun
 from dsdb.sql.routines.plpgsql.variables import converted, nulls_of, opened
+from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.types.sql_type import RECORD, TEXT, TRIGGER, UNKNOWN, VOID, SqlType, array_of, plain_type
 
@@ -20,6 +23,16 @@ def outputs_of(run: Activation, unit: Unit) -> Any:
     """Return the present values of the output arguments, as the routine's result."""
     values = tuple([run.values[variable.slot] for variable in unit.outputs])
     return values[0] if len(values) == 1 and not unit.call.routine.is_procedure else values
+
+
+def outputs_for_set(run: SetRun, unit: Unit, count: int) -> CallValues:
+    """Do the same as `outputs_of` at the end of a batch.  A function without output arguments is void."""
+    values: list[CallValues] = [run.values[variable.slot] for variable in unit.outputs]
+    if any(variable.is_flexible for variable in unit.outputs):
+        raise OutOfStepError(f"{run.name} returns a record")
+    if len(values) > 1:
+        return CallValues.of_items(unit.call.result, list(zip(*[each.items() for each in values])))
+    return values[0] if values else CallValues.same(VOID, "", count)
 
 
 def has_implicit_result(unit: Unit) -> bool:
@@ -52,7 +65,14 @@ def compile_return(statement: syntax.Return, scope: Scope) -> Step:
         else:
             run.result = await _returned_row(run, type_, value, result, "returned record type does not match expected record type")
 
-    return joined([awaiting(return_value, _value_of(statement, scope)), jumping(RETURN)])
+    async def return_values(run: SetRun) -> None:
+        values, wanted = await run.value(expression), result if run.frame.trigger is None else run.frame.trigger.row_type
+        if (is_trigger or is_row) and values.type != wanted and not values.is_null:
+            raise OutOfStepError("returns a row of another type")
+        run.returned.append((run.active, [await run.converted(values, wanted)]))
+
+    expression = _value_of(statement, scope)
+    return joined([awaiting(return_value, expression).with_set_form(return_values), jumping(RETURN)])
 
 
 def _value_of(statement: syntax.Return, scope: Scope) -> Expression:

@@ -11,6 +11,7 @@ from typing import assert_never
 
 from dsdb.sql.condition_names import codes_of, condition_error
 from dsdb.sql.errors import SqlError, is_catchable
+from dsdb.sql.execute.operators.call_values import Places
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
 from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, Jump
@@ -19,12 +20,13 @@ from dsdb.sql.routines.plpgsql.code import PIECE_SIZE_MAX, Piece, PieceWriter, S
 from dsdb.sql.routines.plpgsql.declarations import compile_declarations
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope
+from dsdb.sql.routines.plpgsql.set_run import SetRun
 from dsdb.sql.session.context.port_failures import finish_error
 from dsdb.sql.types.sql_type import BOOL, TEXT, UNKNOWN
 
 _NOT_OTHERS = (*codes_of("query_canceled"), *codes_of("assert_failure"))
 _STEPS_PER_PAUSE = 10
-_PAUSE = Step(lambda writer: writer.source.line("await run.frame.pause()"), 0)
+_PAUSE = Step(lambda writer: writer.source.line("await run.frame.pause()"), 0, lambda run: run.frame.pause())
 _SUBJECT = "__case_subject__"
 _LOOP_TITLES = {
     syntax.OverIntegers: "FOR with integer loop variable",
@@ -103,7 +105,7 @@ def compile_block(block: syntax.Block, scope: Scope) -> Step:
     level = Level(block.label)
     initializers, inner = compile_declarations(block.declarations, scope.entering(level))
     body = compile_statements(block.body, inner)
-    whole = in_order([_pausing(initializers), _with_handlers(Piece(body), block.handlers, inner) if block.handlers else body])
+    whole = in_order([_pausing(initializers), _with_handlers(body, block.handlers, inner) if block.handlers else body])
     return whole._replace(size=whole.size + 1) if block.label is None else apart(whole, level.exit)
 
 
@@ -112,7 +114,8 @@ def _matches(codes: Sequence[str], sqlstate: str) -> bool:
     return is_other or sqlstate in codes or f"{sqlstate[:2]}000" in codes
 
 
-def _with_handlers(body: Piece, handlers: Sequence[syntax.Handler], scope: Scope) -> Step:
+def _with_handlers(guarded: Step, handlers: Sequence[syntax.Handler], scope: Scope) -> Step:
+    body = Piece(guarded)
     state, message = [scope.unit.variable(name, TEXT, is_constant=True) for name in ("sqlstate", "sqlerrm")]
     scope = scope.with_name(state.name, state).with_name(message.name, message)
     compiled = [(handler.codes, Piece(compile_statements(handler.body, scope))) for handler in handlers]
@@ -135,7 +138,7 @@ def _with_handlers(body: Piece, handlers: Sequence[syntax.Handler], scope: Scope
         finally:
             run.error = outer_error
 
-    return Step(lambda writer: writer.call_piece(run_guarded, None))
+    return Step(lambda writer: writer.call_piece(run_guarded, None), 1, guarded.for_set)
 
 
 def _compile_choice(statement: syntax.Choice, scope: Scope) -> Step:
@@ -163,7 +166,16 @@ def _branching(otherwise: Step, branch: tuple[Expression, Step]) -> Step:
         with writer.source.block("else"):
             otherwise.write(writer)
 
-    return Step(write, 1 + branch[1].size + otherwise.size)
+    async def for_set(run: SetRun) -> None:
+        holds, calls, done = (await run.converted(await run.value(branch[0]), BOOL)).truths(), run.active, list[Places]()
+        for step, chosen in ((branch[1], holds), (otherwise, ~holds)):
+            run.active = calls[chosen]
+            if len(run.active):
+                await step.for_set(run)
+            done.append(run.active)
+        run.rejoin(done[:1])
+
+    return Step(write, 1 + branch[1].size + otherwise.size, for_set)
 
 
 async def _case_not_found(run: Activation) -> None:

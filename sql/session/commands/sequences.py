@@ -3,7 +3,9 @@
 Not here: where values come from (`dsdb.sql.sequences`).
 """
 
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 
 import msgspec
@@ -28,6 +30,7 @@ from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.context.catalog_moves import check_sequence
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.tables import take_implicit
+from dsdb.sql.session.state.attempt import TrialNumbers
 from dsdb.sql.session.state.speculation import Effect
 from dsdb.sql.text.names import checked_name_parts
 
@@ -157,6 +160,19 @@ def last_value(execution: Execution) -> int:
 
 async def draw_values(execution: Execution, sequence: SequenceDescriptor, count: int) -> Sequence[int]:
     """Take the next `count` values of a sequence, without a lock and without an effect on currval."""
+    if (numbers := execution.attempt.numbers) is None:
+        return await _new_values(execution, sequence, count)
+    spare = numbers.spare.get(key := (sequence.sequence_id, sequence.generation))
+    values: Sequence[int] = [spare.popleft() for _ in range(min(count, len(spare)))] if spare else []
+    if len(values) < count:
+        new = await _new_values(execution, sequence, count - len(values))
+        values = [*values, *new] if values else new
+    if numbers.trials:
+        numbers.drawn.append((key, values))
+    return values
+
+
+async def _new_values(execution: Execution, sequence: SequenceDescriptor, count: int) -> Sequence[int]:
     own = _own(execution, sequence)
     if own is not None:
         return own.take(sequence, count)
@@ -168,8 +184,32 @@ async def draw_values(execution: Execution, sequence: SequenceDescriptor, count:
     return await execution.attempt.calls.many(call, count, partial(execution.services.sequences.take, committed))
 
 
+@contextmanager
+def numbers_on_trial(execution: Execution) -> Iterator[Callable[[], None]]:
+    """Yield a function that takes back the values which were drawn within.  The statement's next calls then get them again."""
+    session = execution.session
+    numbers = execution.attempt.numbers = execution.attempt.numbers or TrialNumbers()
+    begin, current, last = len(numbers.drawn), dict(session.sequence_values), session.last_sequence
+
+    def give_back() -> None:
+        while len(numbers.drawn) > begin:
+            key, values = numbers.drawn.pop()
+            numbers.spare.setdefault(key, deque()).extendleft(reversed(values))
+        session.sequence_values, session.last_sequence = current, last
+
+    numbers.trials += 1
+    try:
+        yield give_back
+    finally:
+        numbers.trials -= 1
+        if not numbers.trials:
+            numbers.drawn.clear()
+
+
 async def set_sequence(execution: Execution, sequence: SequenceDescriptor, value: int, *, is_called: bool) -> None:
     """Set the last value of a sequence, or its next one if not is_called."""
+    if execution.attempt.numbers is not None:
+        execution.attempt.numbers.spare.pop((sequence.sequence_id, sequence.generation), None)
     own = _own(execution, sequence)
     if own is not None:
         own.set(sequence, Position(value, is_called))

@@ -347,6 +347,8 @@ class StatementServices(Services):
     call_routine: RoutineCaller
     call_together: Callable[[Execution, RoutineCall, Sequence[Sequence[Datum]]], Awaitable[Sequence[Sequence[Any]]]]
     """See `dsdb.sql.routines.invoke`."""
+    try_batch: Callable[..., Awaitable[Any]]
+    """See `dsdb.sql.execute.operators.call_batches`."""
     new_frame: Callable[..., Any]
     """Makes a `Frame` that runs its statements at this node (`dsdb.sql.statements.nested.runner`)."""
     effects: Mapping[str, Callable[..., Awaitable[Any]]]

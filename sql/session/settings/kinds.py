@@ -249,6 +249,7 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "default_transaction_read_only": _bool("off", "Whether new transactions are READ ONLY."),
     "dialect": Setting("postgresql", "duckdb: read the client's queries as DuckDB does.", "enum", words=("postgresql", "duckdb")),
+    "batch_routines": _bool("on", "off: functions and triggers run for one row after another, never for a batch of rows."),
     "distribute": Setting(
         "auto",
         "always: DuckDB runs joins, groups and sorts as stages on several nodes, however small. never: without stages.",

@@ -8,6 +8,7 @@ Invariants:
 Not here: the state of a single statement, nested or not (`dsdb.sql.session.context.execution`).
 """
 
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any
@@ -48,7 +49,29 @@ class Pace(msgspec.Struct, eq=False, kw_only=True):
 
 
 class OutOfStepError(Exception):
-    """A call that runs in lockstep with others is about to do more than to read (`dsdb.sql.execute.operators.calls_ahead`)."""
+    """Calls that run together are about to do something that needs one call after another.  The message may say what.
+
+    They are in lockstep (`dsdb.sql.execute.operators.calls_ahead`), or a batch (`dsdb.sql.routines.batches`).
+    """
+
+
+class BatchCounts(msgspec.Struct):
+    """How a statement has called a routine for many rows.  calls: in batches; obstacle: why the last try has failed."""
+
+    calls: int = 0
+    batches: int = 0
+    failures: int = 0
+    obstacle: str = ""
+
+
+class TrialNumbers(msgspec.Struct, eq=False):
+    """Values of sequences, by the id and the generation of each."""
+
+    drawn: list[tuple[tuple[int, int], Sequence[int]]] = []
+    """Those of the trials in progress."""
+    trials: int = 0
+    spare: dict[tuple[int, int], deque[int]] = {}
+    """Those of failed trials, which the next calls get."""
 
 
 class Nesting(msgspec.Struct, eq=False):
@@ -89,6 +112,8 @@ class Nesting(msgspec.Struct, eq=False):
     """Ids of the tables in the nested statements."""
     open_objects: Mapping[int, OpenObject] | None = None
     """The descriptors of large objects as this run of the statement has left them; None until it uses one."""
+    batches: dict[str, BatchCounts] = {}
+    """By the names of the routines."""
 
     def check_alone(self) -> None:
         """Raise OutOfStepError if calls run in lockstep."""
@@ -142,6 +167,8 @@ class Attempt(Pace, eq=False):
     """Ids of the tables whose rows it has changed."""
     nesting: Nesting | None = None
     """None until it calls a routine."""
+    numbers: TrialNumbers | None = None
+    """None until it tries a batch of calls."""
     own_block: RoutineDescriptor | None = None
     """The block of the client's DO, which needs no further trust."""
     left: Sequence[HeldVersion] = ()

@@ -16,8 +16,10 @@ from operator import itemgetter
 from typing import Any, Protocol, TypeAlias
 
 import msgspec
+import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.duckdb.runtime.spool import Spool
 from dsdb.sql.errors import ObjectInUseError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.memory_budget import HeldRows, QueuedRows
@@ -33,6 +35,7 @@ Change: TypeAlias = tuple[int, str]
 """The id of a table, and a command."""
 
 _WHAT = "the pending trigger events need"
+_OF_TRANSITION = "the transition tables need"
 _HANDLER = itemgetter(0)
 
 
@@ -93,10 +96,18 @@ class Transition:
     """The rows that a statement has changed in one table by one command, for transition tables."""
 
     def __init__(self) -> None:
-        self.old: HeldRows[Row] = HeldRows("the transition tables need")
-        self.new: HeldRows[Row] = HeldRows("the transition tables need")
+        self.old: HeldRows[Row] = HeldRows(_OF_TRANSITION)
+        self.new: HeldRows[Row] = HeldRows(_OF_TRANSITION)
+        self.parts: dict[bool, list[pa.Table]] = {False: [], True: []}
+        """The rows before these, in Arrow form, by whether they are the new ones."""
         self.tables: dict[bool, GivenTable] = {}
-        """The same rows in Arrow form, by whether they are the new ones, once a trigger has needed them."""
+        """All rows, once a trigger has needed them."""
+
+    def take_rows(self, *, is_new: bool) -> Sequence[Row]:
+        """Remove and return the old or the new tuples."""
+        rows, empty = self.new if is_new else self.old, HeldRows[Row](_OF_TRANSITION)
+        self.old, self.new = (self.old, empty) if is_new else (empty, self.new)
+        return rows
 
 
 class StatementQueue(msgspec.Struct, eq=False):
@@ -110,6 +121,8 @@ class StatementQueue(msgspec.Struct, eq=False):
     ends: dict[Change, tuple[int, Sequence[Handler]]] = {}
     """AFTER triggers for the statement, in order, each with the number of events before them."""
     transitions: dict[Change, Transition] = {}
+    spool: Spool | None = None
+    """Keeps the events and transition tables that are in Arrow form."""
 
     def add(self, events: Sequence[Event]) -> None:
         """Add events of rows.  Raises OutOfMemoryError."""

@@ -14,7 +14,6 @@ Invariants:
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, nullcontext
 from functools import cache
-from typing import Any
 
 import pyarrow as pa
 
@@ -54,6 +53,7 @@ from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.session.state.session_state import statement_values
 from dsdb.sql.statements.audit import note_failure, note_statement
+from dsdb.sql.statements.executemany import ExecuteMany
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, resolve_execute
@@ -61,7 +61,7 @@ from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_st
 from dsdb.sql.statements.transactions.block_attempts import RUNS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS
-from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 with deferrable_imports():
     from dsdb.sql.statements.transactions.numeric_reruns import needs_wide_numerics, turned_on
@@ -120,9 +120,39 @@ class NestedFrame(Frame, kw_only=True):
             result.rows = rows
         return result
 
-    async def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
+    async def plan(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> Plan | None:
+        """See `Frame.plan`."""
+        session, catalog, parsed = self.execution.session, self.execution.root.catalog, statement.parsed
+        if not (statement.is_query or type(parsed.tree) in ROW_STATEMENTS) or parsed.as_of is not None:
+            return None
+        self.context()
+        self.execution.attempt.work += PLANNING_WORK
+        inputs, session.inputs = session.inputs, self.inputs
+        try:
+            cached = self.planner.known_plan(session, parsed, parameters, catalog)
+            cached = cached or await self.planner.plan_in_thread(session, parsed, parameters, catalog)
+        finally:
+            session.inputs = inputs
+        return None if cached.converts or cached.literals else cached.plan
+
+    async def run_many(self, statement: NestedStatement, types: Sequence[SqlType], runs: Sequence[Row]) -> None:
+        """See `Frame.run_many`."""
+
+        async def run(plan: Plan, execution: Execution) -> Result:
+            session = execution.session
+            cached = self.planner.known_plan(session, statement.parsed, first, execution.catalog)
+            if cached is None or cached.plan is not plan:
+                return await plan.run(execution)
+            session.next_runs = runs[1:]
+            return await ExecuteMany(cached, execution, statement_values(session)).run()
+
+        while runs:
+            first = list(map(Parameter, types, runs[0]))
+            runs = runs[(await self._run(statement.parsed, first, run))[0].runs :]
+
+    async def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]], wanted: int) -> list[Sequence[Row] | None]:
         """See `Frame.first_rows`."""
-        found: list[Any] = [None] * len(runs)
+        found: list[Sequence[Row] | None] = [None] * len(runs)
 
         async def run(plan: Plan, execution: Execution) -> Result:
             assert type(plan) is QueryPlan, "only a plain read runs in lockstep"
@@ -132,10 +162,11 @@ class NestedFrame(Frame, kw_only=True):
                 values = [cached.values(parameters, of_statement) for parameters in runs]
                 if not (cached.may_be_heavy and any(map(are_heavy, values))):
                     execution.reader = None
-                    found[:] = await plan.first_rows_of_each(execution, values)
+                    found[:] = await plan.first_rows_of_each(execution, values, wanted)
             return Result("SELECT", columns=plan.columns)
 
-        return (await self._run(statement.parsed, runs[0], run))[0], found
+        await self._run(statement.parsed, runs[0], run)
+        return found
 
     async def parts(
         self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False
@@ -186,14 +217,16 @@ class NestedFrame(Frame, kw_only=True):
         batches = self.execution.services.holdable(as_batches(result) if found is None else batches_of(found), result.columns)
         return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text)
 
-    async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
+    async def within_statement(
+        self, work: Callable[[Execution], Awaitable[None]], statement: NestedStatement | None = None, parameters: Sequence[Parameter] = ()
+    ) -> None:
         """See `Frame.within_statement`."""
 
         async def run(plan: Plan, execution: Execution) -> Result:
             await work(execution)
             return Result("SELECT")
 
-        await self._run(_empty_query(), (), run)
+        await self._run(_empty_query() if statement is None else statement.parsed, parameters, run)
 
     async def _run(
         self, statement: ParsedStatement, parameters: Sequence[Parameter], run: _RunPlan | None = None

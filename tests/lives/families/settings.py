@@ -93,6 +93,18 @@ def distribute(life: Life, name: str, value: str) -> None:
         life.ask(f"SET distribute = {value}", life.sessions[name].ours)
 
 
+@kind()
+def choose_batching(draw: Draw) -> Command:
+    return call("batch_routines", draw.pick(draw.life.sessions), draw.one("on", "on", "off"))
+
+
+@command
+def batch_routines(life: Life, name: str, value: str) -> None:
+    """Set whether a session of dsdb runs routines for batches of rows."""
+    if name in life.sessions and life.sessions[name].ours.status != "failed":
+        life.ask(f"SET batch_routines = {value}", life.sessions[name].ours)
+
+
 @kind(2)
 def reconnect(draw: Draw) -> Command:
     driver = draw.pick(DRIVERS)

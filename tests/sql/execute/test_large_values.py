@@ -111,6 +111,11 @@ SCRIPTS = {
         *(*trigger("NEW.code := -1", "BEFORE UPDATE ON t FOR EACH ROW WHEN (length(OLD.data) > 2000)"), ALL),
         *(*trigger("INSERT INTO t (id) SELECT max(id) + 1 FROM t"), f"{ALL} WHERE id < 4"),
         *(*trigger("UPDATE t SET body = body || 'z' WHERE id = 2", "BEFORE UPDATE OF views ON t FOR EACH ROW"), failing(ALL)),
+        *trigger("NEW.code := OLD.id + length('new.body') /* NEW.data */"),
+        *free(ONE, ALL),
+        *(*trigger("DECLARE r ALIAS FOR old; BEGIN NEW.code := length(r.body); END"), ALL),
+        *(*trigger("NEW.code := length(f.old . body) + 1"), ALL),
+        *(*trigger("DECLARE r t; BEGIN r.id := OLD.id + 100; r.views := 1; IF OLD.id = 4 THEN RETURN r; END IF; END"), ALL),
         *(*trigger("NEW.id := -NEW.id"), ALL),
     ],
     "types": [

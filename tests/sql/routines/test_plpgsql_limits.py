@@ -219,6 +219,7 @@ def test_pending_trigger_events_count_shared_values_once() -> None:
         await run("CREATE TRIGGER changed AFTER UPDATE ON wide FOR EACH ROW EXECUTE FUNCTION nothing(); SET statement_memory = '24MB'")
         await run("UPDATE wide SET n0 = 1")
         with pytest.raises(OutOfMemoryError, match="statement_memory"):
-            await run("UPDATE wide SET t0 = repeat('x', 10000) || id")
+            await run("UPDATE wide SET t0 = repeat('x', 15000) || id WHERE id <= 2000")
+        await run("UPDATE wide SET t0 = repeat('x', 10000) || id")  # the events of a write by columns spill
 
     with_database(scenario)

@@ -1,0 +1,13 @@
+"""Routines over sets: each statement of a body runs once for a batch of calls.
+
+A batch begins as a *trial*, which reads and computes, but only notes its writes and notices.  If no call could have seen the effects of
+another, the batch then makes these in the order of the calls.  Otherwise, and after any error, it leaves nothing, and the caller makes
+one call after another.
+
+    batch       the trial, the tables that it has used, and making its effects; start here
+    statements  an expression, a query or a write of a body, for some calls
+    writes      the writes that wait for the end of a trial
+
+Not here: the control flow of PL/pgSQL (`dsdb.sql.routines.plpgsql.set_run`); the batches of a trigger
+(`dsdb.sql.execute.writes.trigger_batches`).
+"""

@@ -1,0 +1,237 @@
+"""A batch of calls: tries them together, and then makes their effects in their order.
+
+Invariants:
+- The results, the written rows, their numbers from sequences and the notices are those of one call after another.
+- No call reads a table that a call writes, or that the calling statement is in the middle of writing.
+- A batch that fails leaves nothing.  The calls that replace it get the numbers that it has taken from sequences.
+- Under READ COMMITTED, all queries of a trial share one fresh snapshot (rule 47).
+"""
+
+import sys
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import ExitStack, nullcontext
+from operator import itemgetter
+from typing import Any, Protocol, TypeVar, runtime_checkable
+
+import numpy as np
+
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.errors import SqlError, is_catchable
+from dsdb.sql.execute.operators.call_batches import BusyTable, Returned
+from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_values
+from dsdb.sql.resources.memory_budget import Holding, clear_frames
+from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_statement
+from dsdb.sql.routines.batches.writes import HeldWrite, family_id, make_writes
+from dsdb.sql.routines.catalog_release import commits_with_catalog, leave_catalog
+from dsdb.sql.routines.frame import Frame
+from dsdb.sql.routines.subtransactions import subtransaction
+from dsdb.sql.session.commands.definers import own_settings
+from dsdb.sql.session.commands.sequences import numbers_on_trial
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.locks.tables import TableChangedError
+from dsdb.sql.session.state.attempt import BatchCounts, Nesting, OutOfStepError
+from dsdb.sql.session.state.result import Notice
+from dsdb.sql.session.state.trigger_queue import TriggerEvent
+
+T = TypeVar("T")
+
+DEPTH_MAX = 8
+"""Calls within calls in a batch."""
+FAILURES_MAX = 2
+"""A statement no longer tries a routine in batches once so many more have failed than succeeded."""
+
+
+@runtime_checkable
+class SetBody(Protocol):
+    """A `Body` that can run over sets."""
+
+    async def run_for_set(self, frame: Frame, batch: "Batch", order: Places, arguments: Sequence[CallValues]) -> Returned:
+        """Return the results of some calls.  The arguments of a trigger are NEW and OLD.  Raises OutOfStepError, SqlErrors."""
+
+
+Bodies = Callable[[Execution, RoutineCall, TriggerEvent | None], object]
+"""Returns a compiled `Body`."""
+
+
+class Batch:
+    """The trial of a batch.  Implements `CallBatch`."""
+
+    def __init__(self, execution: Execution, nesting: Nesting, bodies: Bodies, busy: BusyTable | None) -> None:
+        self._execution, self._nesting, self._bodies = execution, nesting, bodies
+        self._busy = busy
+        self.may_have_effects = nesting.reader is None
+        """False for calls that their caller may not want."""
+        self.owners: tuple[RoutineDescriptor, ...] = ()
+        """The routines in progress that have a user or settings of their own."""
+        self.calls: dict[str, int] = defaultdict(int)
+        """By the names of the routines."""
+        self._depth = 0
+        self._is_volatile: bool | None = None
+        """Whether its outermost routines are."""
+        self._read: dict[int, TableDescriptor] = {}
+        """By `family_id`, as the next two."""
+        self._referred: dict[int, TableDescriptor] = {}
+        """The tables in which foreign keys look for rows."""
+        self._writes: dict[int, list[HeldWrite]] = {}
+        self._notices: list[tuple[int, Frame, Notice]] = []
+        self._holding, self._size_bytes = Holding(), 0
+        self.snapshot = ExitStack()
+        """Ends the snapshot of its queries."""
+
+    async def call(
+        self, call: RoutineCall, order: Places, arguments: Sequence[CallValues], trigger: TriggerEvent | None = None
+    ) -> Returned:
+        """See `CallBatch.call`."""
+        routine, nesting, is_volatile = call.routine, self._nesting, call.routine.volatility == "v"
+        self.calls[routine.name] += len(order)
+        body = self._bodies(self._execution, call, trigger)
+        if not isinstance(body, SetBody) or routine.returns_set:
+            raise OutOfStepError(f"{routine.name}() returns a set" if routine.returns_set else f"{routine.name}() is in {routine.language}")
+        self._is_volatile = is_volatile if self._is_volatile is None else self._is_volatile
+        if self._depth == DEPTH_MAX or (is_volatile and not self._is_volatile) or (not self._depth and is_volatile != self._is_volatile):
+            raise OutOfStepError(f"{routine.name}() is nested too deeply, or reads at another snapshot than the other calls")
+        # A stable function reads as its calling statement does, which is here one of a volatile function.
+        execution = self._execution.within(self._execution.root.whole_txn) if self._depth and self._is_volatile else self._execution
+        frame, owners = execution.services.new_frame(execution, nesting, call, trigger), self.owners
+        has_settings = routine.is_security_definer or bool(routine.settings)
+        self.owners, self._depth = (*owners, routine) if has_settings else owners, self._depth + 1
+        nesting.trigger_depth += trigger is not None
+        try:
+            with own_settings(execution, routine, nesting) if has_settings else nullcontext():
+                return await body.run_for_set(frame, self, order, arguments)
+        finally:
+            self.owners, self._depth = owners, self._depth - 1
+            nesting.trigger_depth -= trigger is not None
+
+    async def values_of(self, call: RoutineCall, order: Places, arguments: Sequence[CallValues]) -> CallValues:
+        """Call a function, and return the result of each call."""
+        made, nulls = np.arange(len(order)), CallValues.same(call.result, None, len(order))
+        if call.routine.is_strict:
+            made = np.flatnonzero([None not in row for row in zip(*[each.items() for each in arguments])]) if arguments else made
+        if not len(made):
+            return nulls
+        places, [values] = merged_values(await self.call(call, order[made], [each.part(made) for each in arguments]))
+        return nulls.replaced(made[places], values)
+
+    # ---- What the calls do ----
+
+    def count_memory(self, values: Iterable[CallValues]) -> None:
+        """Count values as memory of the statement until the batch ends.  Raises OutOfMemoryError."""
+        self._size_bytes += sum([each.size_bytes() for each in values])
+        self._holding.cover_or_fail(self._size_bytes, "the values of a routine's calls need")
+
+    async def begin_reading(self) -> None:
+        """Prepare a query.  Until the trial ends, nested statements can then only read."""
+        nesting, root = self._nesting, self._execution.root
+        if nesting.reader is not None:
+            return
+        # This needs the snapshot of the outermost statement.
+        if not nesting.has_left_catalog and (root.is_in_txn_block or not commits_with_catalog(root)):
+            await leave_catalog(root, nesting)
+        nesting.reader = txn = root.whole_txn if self._is_volatile else self._execution.txn
+        nesting.steps_max = sys.maxsize
+        self.snapshot.callback(setattr, nesting, "reader", None)
+        if self._is_volatile:
+            self.snapshot.enter_context(txn.nested_statement())
+
+    def note_reads(self, tables: Iterable[TableDescriptor]) -> None:
+        """Note the tables of a query.  Raises OutOfStepError."""
+        self._read |= {family_id(table, self._execution): table for table in tables}
+        self._check_tables()
+
+    def hold_write(self, held: HeldWrite, reads: Iterable[TableDescriptor]) -> None:
+        """Keep a write until the trial ends.  reads: its tables.  Raises OutOfStepError."""
+        execution, write = self._execution, held.write
+        if not self.may_have_effects or not held.frame.is_volatile:
+            raise OutOfStepError("writes where not each call is sure to be made")
+        earlier = self._writes.setdefault(family := family_id(write.table, execution), [])
+        if earlier and not held.is_like(earlier[0]):
+            raise OutOfStepError(f'writes to "{write.table.name}" in different ways')
+        others = [each.write.sequence_ids for own in self._writes.values() if own is not earlier for each in own]
+        if not all(map(write.sequence_ids.isdisjoint, [*others, self._busy.sequence_ids if self._busy else ()])):
+            raise OutOfStepError(f'takes the numbers for "{write.table.name}" from a sequence of another table')
+        earlier.append(held)
+        self.count_memory(held.columns)
+        parents = filter(None, map(execution.catalog.table_by_id, sorted(write.parent_ids)))
+        self._referred |= {family_id(table, execution): table for table in parents}
+        # Each run of a write sees the runs before it.
+        self.note_reads([table for table in reads if family_id(table, execution) != family])
+
+    def hold_notices(self, frame: Frame, order: Places, notices: Sequence[Notice]) -> None:
+        """Keep a notice of each of some calls until the trial ends.  Raises OutOfStepError."""
+        if not self.may_have_effects or self._busy is not None:
+            raise OutOfStepError("sends a notice before it is sure that its row is reached")
+        self._notices += [(place, frame, notice) for place, notice in zip(order.tolist(), notices)]
+
+    def _check_tables(self) -> None:
+        busy = {} if self._busy is None else {family_id(self._busy.table, self._execution): self._busy.table}
+        for family, table in busy.items():
+            if family in self._read or family in self._referred or family in self._writes:
+                raise OutOfStepError(f'uses "{table.name}", which the calling statement is writing')
+        for family, writes in self._writes.items():
+            if family in self._read or (family in self._referred and any(each.write.adds_keys for each in writes)):
+                raise OutOfStepError(f'reads "{writes[0].write.table.name}", which other calls write')
+
+    async def make_effects(self) -> None:
+        """Make the writes, and send the notices.  Raises SqlErrors, after it has undone the writes."""
+        if self._writes:
+            async with subtransaction(self._execution, self._nesting, None):
+                for writes in self._writes.values():
+                    await make_writes(writes)
+        for _, frame, notice in sorted(self._notices, key=itemgetter(0)):
+            frame.notice(notice)
+
+
+async def run_batch(
+    bodies: Bodies, execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], busy: BusyTable | None
+) -> T | None:
+    """Do what `call_batches.try_batch` does."""
+    nesting = execution.attempt.nesting = execution.attempt.nesting or Nesting()
+    counts = [nesting.batches.setdefault(name, BatchCounts()) for name in names]
+    if (obstacle := _obstacle(execution)) or any(each.failures - each.batches >= FAILURES_MAX for each in counts):
+        for each in counts:
+            each.obstacle = obstacle or each.obstacle
+        return None
+    batch = Batch(execution, nesting, bodies, busy)
+    nesting.atomic += 1
+    try:
+        with numbers_on_trial(execution) as give_back:
+            try:
+                with batch.snapshot:
+                    found: Any = await work(batch)
+                await batch.make_effects()
+            except (OutOfStepError, TableChangedError, SqlError) as error:
+                if isinstance(error, SqlError) and not is_catchable(error):
+                    raise
+                give_back()
+                _note_failure(counts, error)
+                return None
+    finally:
+        nesting.atomic -= 1
+    for name, calls in batch.calls.items():
+        own = nesting.batches.setdefault(name, BatchCounts())
+        own.calls, own.batches = own.calls + calls, own.batches + 1
+    result: T = found
+    return result
+
+
+def _obstacle(execution: Execution) -> str:
+    """Tell why a statement must make one call after another, whatever the routine does."""
+    session, audit = execution.session, execution.services.audit
+    if session.settings["batch_routines"] == "off":
+        return "batch_routines is off"
+    if audit is not None and audit.is_on:
+        return "the audit log records each statement"
+    if session.reads_past or session.epoch.is_guarded:
+        return "the statement reads the past, or waits for a schema change"
+    return "the statement has large values" if is_statement_heavy() else ""
+
+
+def _note_failure(counts: Sequence[BatchCounts], error: Exception) -> None:
+    mark_statement(False)
+    clear_frames(error)
+    for each in counts:
+        each.failures += 1
+        each.obstacle = str(error) if isinstance(error, OutOfStepError) else "a call has failed"

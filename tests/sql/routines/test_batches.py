@@ -1,0 +1,143 @@
+"""Routines run for batches of calls where no call can see another's effects, with the outcome of one call after another.
+
+`tests.differential.batched_routines` compares generated routines.
+"""
+
+import threading
+from collections.abc import Iterator
+from unittest import mock
+
+import pytest
+
+import dsdb
+from dsdb.driver.connection import Connection
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.statements.nested.runner import NestedFrame
+
+ROWS = 300
+TABLES = f"""
+    CREATE TABLE totals (id int PRIMARY KEY, n bigint NOT NULL DEFAULT 0);
+    CREATE TABLE t (id int PRIMARY KEY, kind int REFERENCES totals ON DELETE CASCADE, qty int NOT NULL, changed int);
+    CREATE TABLE log (number serial PRIMARY KEY, id int CHECK (id <> -7), body jsonb);
+    INSERT INTO totals SELECT generate_series(0, 2);
+    INSERT INTO t SELECT g, g % 3, g FROM generate_series(1, {ROWS}) g"""
+LOGGING = "INSERT INTO log (id, body) VALUES (coalesce(NEW.id, OLD.id), to_jsonb(OLD))"
+UPDATE = "UPDATE t SET qty = qty + 1"
+
+
+@pytest.fixture(scope="module")
+def connection() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as opened:
+        yield opened
+
+
+@pytest.fixture(params=["rows", "columns"])
+def db(connection: Connection, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Connection:
+    """A session in a schema of its own, whose writes take one of their two forms."""
+    if request.param == "columns":
+        monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 4)
+    schema = f"s{id(request)}"
+    connection.execute(f"DROP SCHEMA IF EXISTS {schema} CASCADE; CREATE SCHEMA {schema}; SET search_path = {schema}; {TABLES}")
+    connection.execute("RESET batch_routines")
+    return connection
+
+
+def add_trigger(db: Connection, when: str, body: str, name: str = "f") -> None:
+    db.execute(f"CREATE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {body}; RETURN coalesce(NEW, OLD); END$$")
+    db.execute(f"CREATE TRIGGER {name} {when} ON t FOR EACH ROW EXECUTE FUNCTION {name}()")
+
+
+def routine_lines(db: Connection, statement: str) -> list[str]:
+    return [line for (line,) in db.execute(f"EXPLAIN ANALYZE {statement}").fetchall() if line.startswith("Routine ")]
+
+
+def one(db: Connection, query: str) -> tuple:
+    [row] = db.execute(query).fetchall()
+    return row
+
+
+@pytest.mark.parametrize(
+    ("statement", "logged"),
+    [
+        (UPDATE, ROWS),
+        ("DELETE FROM t", ROWS),
+        ("DELETE FROM totals WHERE id < 2", ROWS * 2 // 3),
+        (f"INSERT INTO t SELECT g, 0, 0 FROM generate_series(1001, 1000 + {ROWS}) g", ROWS),
+    ],
+)
+def test_a_log_costs_a_few_nested_statements(db: Connection, statement: str, logged: int) -> None:
+    add_trigger(db, "BEFORE UPDATE", "IF NEW.qty % 2 = 0 THEN NEW.changed := NEW.qty; END IF", "touch")
+    add_trigger(db, "AFTER INSERT OR UPDATE OR DELETE", LOGGING)
+    with mock.patch.object(NestedFrame, "_run", autospec=True, side_effect=NestedFrame._run) as nested:
+        db.execute(statement)
+    assert nested.call_count <= 2
+    assert one(db, "SELECT count(*), max(number), count(DISTINCT id) FROM log") == (logged, logged, logged)
+    assert one(db, "SELECT count(changed) FROM t WHERE changed = qty") == (ROWS // 2 if statement == UPDATE else 0,)
+
+
+def test_explain_says_how_routines_ran(db: Connection) -> None:
+    add_trigger(db, "AFTER UPDATE", LOGGING)
+    assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
+    assert one(db, f"SELECT count(*) FROM log WHERE id = number AND number <= {ROWS}") == (ROWS,)
+    db.execute("SET batch_routines = off")
+    assert routine_lines(db, UPDATE) == ["Routine f: one call at a time, because batch_routines is off"]
+
+
+@pytest.mark.parametrize(
+    ("when", "body", "reason"),
+    [
+        ("BEFORE", "SELECT max(qty) INTO NEW.changed FROM t", 'uses "t", which the calling statement is writing'),
+        ("AFTER", "INSERT INTO log (id) VALUES ((SELECT count(*) FROM log)); PERFORM FROM log", 'reads "log", which other calls write'),
+        ("AFTER", "EXECUTE 'SELECT 1'", "is no plain write"),
+    ],
+)
+def test_explain_says_why_calls_ran_alone(db: Connection, when: str, body: str, reason: str) -> None:
+    add_trigger(db, f"{when} UPDATE", body)
+    [line] = routine_lines(db, f"{UPDATE} WHERE id <= 20")
+    assert line.startswith("Routine f: one call at a time, because f() line 1 at ")
+    assert line.endswith(reason)
+
+
+def test_the_first_error_is_that_of_one_call_after_another(db: Connection) -> None:
+    # The trial meets the division of a later row first.
+    add_trigger(db, "AFTER UPDATE", "PERFORM 1 / (NEW.id - 9); INSERT INTO log (id) VALUES (-NEW.id)")
+    with pytest.raises(dsdb.DatabaseError) as raised:
+        db.execute(UPDATE)
+    assert raised.value.sqlstate == "23514"
+    assert one(db, "SELECT (SELECT count(*) FROM log), max(qty), nextval('log_number_seq') FROM t") == (0, ROWS, 8)
+
+
+def test_a_function_in_a_query_is_batched(db: Connection) -> None:
+    body = "DECLARE total bigint; BEGIN SELECT sum(qty) INTO total FROM t WHERE id <= a; RETURN total; END"
+    db.execute(f"CREATE FUNCTION up_to(a int) RETURNS bigint LANGUAGE plpgsql STABLE AS $${body}$$")
+    assert one(db, "SELECT sum(up_to(kind)) FROM t") == (ROWS // 3 * 4,)
+    [line] = routine_lines(db, "SELECT sum(up_to(kind)) FROM t")
+    assert " calls in " in line
+    assert "one call at a time" not in line
+
+
+@pytest.mark.parametrize("level", ["serializable", "read committed"])
+def test_counters_and_logs_stay_exact_beside_other_writers(db: Connection, level: str) -> None:
+    add_trigger(db, "AFTER UPDATE", f"{LOGGING}; UPDATE totals SET n = n + NEW.qty - OLD.qty WHERE id = NEW.kind")
+    (schema,), changed = one(db, "SHOW search_path"), []
+
+    def write(number: int) -> None:
+        with db.clone() as own:
+            own.execute(f"SET search_path = {schema}; SET isolation_mode = postgres; SET default_transaction_isolation = '{level}'")
+            done = 0
+            while done < 4:
+                try:
+                    changed.append(own.execute(f"{UPDATE} WHERE id BETWEEN {number * 10} AND {number * 10 + 25}").rowcount)
+                    done += 1
+                except dsdb.OperationalError as error:
+                    if error.sqlstate not in ("40001", "40P01"):
+                        raise
+
+    writers = [threading.Thread(target=write, args=(number,)) for number in (1, 2, 3)]
+    for writer in writers:
+        writer.start()
+    for writer in writers:
+        writer.join()
+    assert sum(changed) == 3 * 4 * 26
+    totals = "SELECT (SELECT sum(n) FROM totals), (SELECT count(DISTINCT body) FROM log), sum(qty - id) FROM t"
+    assert one(db, totals) == (sum(changed),) * 3
