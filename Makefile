@@ -180,6 +180,9 @@ text-forms: $(STAMP) ## the texts of all types, as literals and parameters
 rewrites: $(STAMP) ## queries whose values, errors or numbers of calls a rewrite could change
 	$(RUN) tests.differential.rewrites $(SEARCH)
 
+batches: $(STAMP) ## generated triggers and functions, in batches and one call after another
+	$(RUN) tests.differential.batched_routines $(SEARCH)
+
 ways-out: $(STAMP) ## one result by every driver, data frame and file format
 	$(RUN) tests.differential.ways_out $(SEARCH)
 
@@ -246,6 +249,9 @@ migrations: $(STAMP) ## creating, migrating, reflecting, dumping and dropping ta
 
 ingest: $(STAMP)-bench ## bulk loads
 	$(RUN) bench.ingest $(ARGS)
+
+grown: $(STAMP) ## changes of tables with triggers, cascades and partitions, beside PostgreSQL
+	$(RUN) bench.grown $(ARGS)
 
 failover: $(STAMP) ## the pause of writes after a node dies
 	$(RUN) bench.failover $(ARGS)

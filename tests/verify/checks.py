@@ -80,7 +80,7 @@ _SIMULATORS = {
 }
 _COMPARISONS = (
     *("compare_calls", "compare_queries", "pg_dump", "pitfalls", "fuzz", "text_forms", "rewrites", "grammar", "cliffs"),
-    *("ways_out", "derived_types", "harmless", "duckdb_dialect", "templates"),
+    *("ways_out", "derived_types", "harmless", "duckdb_dialect", "templates", "batched_routines"),
 )
 
 _AS_15 = (

@@ -1,0 +1,300 @@
+"""Searches for triggers and functions that give another outcome in batches than one call after another.
+
+    python -m tests.differential.batched_routines --seed 7 --minutes 5
+
+Each case has generated routines, also such that must not be batched, and some statements that call them for many rows.  These run with
+`batch_routines` on and off, and in PostgreSQL.  Results, notices, errors, all tables and the sequence of the log must be equal.
+Every other case runs on a node with `small_sizes`, so that its few rows go by columns, and in several batches.
+"""
+
+import itertools
+import re
+import sys
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack
+from random import Random
+from typing import NamedTuple
+
+import click
+import psycopg
+
+from dsdb.cli.processes import LAUNCHER, NodeProcess
+from tests.differential.near_ties import first_difference
+from tests.differential.pg_dump import new_database
+from tests.differential.postgres import run_postgres
+
+ROWS = 30
+TABLES = """
+    CREATE TABLE parents (id int PRIMARY KEY, total bigint NOT NULL DEFAULT 0, label text);
+    CREATE TABLE items (
+        id int PRIMARY KEY, parent int REFERENCES parents ON DELETE CASCADE, qty int CHECK (qty < 1000), price numeric(8,2),
+        note varchar(60), data jsonb, twice int GENERATED ALWAYS AS (qty * 2) STORED);
+    CREATE INDEX ON items (qty);
+    CREATE TABLE log (id serial PRIMARY KEY, op text DEFAULT 'none', item int CHECK (item <> 77), body text);
+    CREATE TABLE twin (id int DEFAULT nextval('log_id_seq'), item int);
+    CREATE TABLE linked (item int REFERENCES parents ON DELETE CASCADE, body text);
+    CREATE TABLE tags (item int PRIMARY KEY, uses int);
+    CREATE TABLE parted (id serial, item int, body text) PARTITION BY RANGE (item);
+    CREATE TABLE parted_low PARTITION OF parted FOR VALUES FROM (MINVALUE) TO (9);
+    CREATE TABLE parted_rest PARTITION OF parted DEFAULT;
+    CREATE FUNCTION label_of(int) RETURNS text LANGUAGE sql STABLE AS 'SELECT label FROM parents WHERE id >= $1 ORDER BY id';
+    CREATE FUNCTION note_it(int) RETURNS void LANGUAGE sql AS $$INSERT INTO log (op, item) VALUES ('sql', $1)$$"""
+NAMES = ("parents", "items", "log", "twin", "linked", "tags", "parted")
+REFILL = f"""
+    SET session_replication_role = replica;
+    {" ".join([f"DELETE FROM {name};" for name in reversed(NAMES)])}
+    INSERT INTO parents SELECT g, 0, nullif('p' || g % 4, 'p3') FROM generate_series(0, 5) g;
+    INSERT INTO items SELECT g, g / 6, nullif(g * 7 % 11, 3), g * 1.25, nullif('n' || g % 5, 'n2'), jsonb_build_object('k', g % 3)
+        FROM generate_series(1, {ROWS}) g;
+    RESET session_replication_role;
+    SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1)"""
+_OF_ROW = {"id": "coalesce(NEW.id, OLD.id)", "qty": "NEW.qty", "parent": "coalesce(NEW.parent, OLD.parent)", "note": "OLD.note"}
+_OF_ARGUMENTS = {"id": "a", "qty": "(a * 3 % 7)", "parent": "(a / 6)", "note": "b"}
+_DECLARED = "DECLARE n int := 2; s text; d numeric; r record; p parents%ROWTYPE;"
+
+
+class Statement(NamedTuple):
+    """is_ordered: PostgreSQL takes its rows in the same order."""
+
+    text: str
+    is_ordered: bool = True
+    copied: str = ""
+
+
+class BodyGenerator:
+    """Makes the body of a trigger, or of a function of `a int` and `b text`."""
+
+    def __init__(self, chance: Random, *, is_trigger: bool, may_write: bool, helpers: int) -> None:
+        self._chance, self._is_trigger, self._may_write, self._helpers = chance, is_trigger, may_write, helpers
+        self._names = _OF_ROW if is_trigger else _OF_ARGUMENTS
+        self._is_tame = chance.random() < 0.65
+        """Whether it has only statements that a batch can run."""
+
+    def _one(self, *choices: str) -> str:
+        return self._chance.choice(choices)
+
+    def number(self) -> str:
+        simple = self._one("{id}", "{qty}", "{parent}", "n", "{id} % 4", "coalesce({qty}, 0) + n", "length(s)", "p.total::int")
+        if self._chance.random() < 0.75:
+            return simple
+        choices = ["(SELECT count(*)::int FROM parents WHERE id < {parent})", "(CASE WHEN {id} > 9 THEN n END)"]
+        choices += [f"helper_{at}({simple}, s)" for at in range(self._helpers)] * 2
+        choices += [f"(CASE WHEN {{id}} % 2 = 0 THEN helper_{at}({{id}}, 'x') END)" for at in range(self._helpers)]
+        if not self._is_tame:
+            choices += ["100 / ({id} - 17)", "(SELECT count(*)::int FROM log)", "(SELECT sum(qty)::int FROM items)"]
+        return self._one(*choices)
+
+    def text(self) -> str:
+        choices = ["s", "{note}", "'x'", f"({self.number()})::text", "d::text", "format('%s/%s', {id}, s)", "FOUND::text", "p::text"]
+        choices += ["upper({note}) || n", "current_setting('search_path')"]
+        if self._is_trigger:
+            choices += ["TG_OP || TG_NAME", "to_jsonb(NEW)::text", "to_jsonb(OLD)::text", "NEW::text", "pg_trigger_depth()::text"]
+            choices += ["(to_jsonb(NEW) - 'note')::text", "row_to_json(OLD)::text", "NEW.price::text", "NEW.data ->> 'k'"]
+        return self._one(*choices, *() if self._is_tame else ["label_of({parent})", "r::text"])
+
+    def condition(self) -> str:
+        choices = [f"{self.number()} {self._one('<', '>', '=')} {self._chance.randrange(9)}", "{id} % 3 = 0", "FOUND", "s IS NULL"]
+        choices += ["EXISTS (SELECT FROM parents WHERE id = {parent} AND label IS NULL)"]
+        of_trigger = ["TG_OP = 'UPDATE'", "NEW IS DISTINCT FROM OLD", "NEW.qty IS DISTINCT FROM OLD.qty", "NEW IS NULL"]
+        return self._one(*choices, *of_trigger if self._is_trigger else ())
+
+    def _write(self) -> str:
+        number, text = self.number(), self.text()
+        choices = [f"INSERT INTO log (item, body) VALUES ({number}, {text})", f"INSERT INTO log (op, item) VALUES ({text}, {{id}})"] * 3
+        choices += [
+            "UPDATE parents SET total = total * 2 + coalesce({qty}, 1) WHERE id = {parent}",
+            "UPDATE parents SET total = total - 1 WHERE id < {parent}",
+            "INSERT INTO tags VALUES ({parent}, {id}) ON CONFLICT (item) DO UPDATE SET uses = tags.uses * 3 % 1000 + excluded.uses",
+            f"INSERT INTO parted (item, body) VALUES ({{id}}, {text})",
+            f"INSERT INTO linked VALUES ({{parent}}, {text})",
+            "PERFORM note_it({id})",
+        ]
+        if not self._is_tame:
+            choices += [
+                "INSERT INTO twin (item) VALUES ({id})",
+                "INSERT INTO tags VALUES ({id} / 20, 1)",
+                "INSERT INTO log (item) VALUES ({id} * 7)",
+                "INSERT INTO log (item) VALUES ({id}) RETURNING id INTO n",
+                "INSERT INTO log (item) SELECT id FROM parents WHERE id < {parent} ORDER BY id",
+                "DELETE FROM log WHERE item = {id} - 1",
+                "n := nextval('log_id_seq')",
+                "EXECUTE 'INSERT INTO log (item) VALUES ($1)' USING {id}",
+            ]
+        return self._one(*choices)
+
+    def _simple(self) -> str:
+        choices = [f"n := {self.number()}", f"s := {self.text()}", f"d := {self.number()} / 4.0", "p.total := {id}"]
+        choices += [
+            "SELECT * INTO p FROM parents WHERE id = {parent} + n",
+            "SELECT label, id INTO s, n FROM parents WHERE id >= {qty} ORDER BY id",
+            "SELECT avg(id) INTO d FROM parents WHERE id <= {parent}",
+            "SELECT id, label INTO r FROM parents WHERE id = {parent}; s := r.label",
+            "PERFORM FROM parents WHERE id > {qty}",
+            f"RAISE {self._one('NOTICE', 'DEBUG', 'DEBUG')} 'at % with %', {{id}}, {self.text()}",
+            "ASSERT {id} > -1",
+        ]
+        if self._is_trigger:
+            assigned = [f"NEW.qty := {self.number()}", f"NEW.note := left({self.text()}, 9)", "NEW.price := NEW.price / 3", "NEW := OLD"]
+            choices += [f"IF TG_OP = 'UPDATE' THEN {each}; END IF" for each in assigned] * 2
+            choices += ["IF TG_OP <> 'DELETE' THEN NEW.data := NEW.data || jsonb_build_object('n', n); END IF"]
+        if not self._is_tame:
+            choices += [
+                "IF {id} = 21 THEN RAISE EXCEPTION 'refused %', {id}; END IF",
+                "SELECT id INTO STRICT n FROM parents WHERE id > {parent} + 3",
+                "FOR i IN 1..2 LOOP n := n + i; END LOOP",
+                "GET DIAGNOSTICS n = ROW_COUNT",
+                "s := r.label",
+            ]
+        return self._one(*choices)
+
+    def _return(self) -> str:
+        if not self._is_trigger:
+            return f"RETURN {self.number()}"
+        return self._one("RETURN NULL", *["IF TG_OP = 'DELETE' THEN RETURN OLD; END IF; RETURN NEW"] * 3)
+
+    def _statements(self, depth: int) -> str:
+        return " ".join([f"{self._statement(depth)};" for _ in range(self._chance.randint(1, 4 - depth))])
+
+    def _statement(self, depth: int) -> str:
+        draw = self._chance.random()
+        if depth > 1 or draw < 0.65:
+            return self._write() if self._may_write and draw < 0.3 else self._simple()
+        inner, other = self._statements(depth + 1), self._statements(depth + 1)
+        return self._one(
+            f"IF {self.condition()} THEN {inner} END IF",
+            f"IF {self.condition()} THEN {inner} ELSIF {self.condition()} THEN {self._return()}; ELSE {other} END IF",
+            f"CASE {{id}} % 3 WHEN 0 THEN {inner} WHEN 1, 2 THEN {other} ELSE NULL; END CASE",
+            f"DECLARE n text := {{id}}; BEGIN s := n || s; END; {inner[:-1]}",
+            f"BEGIN {inner} EXCEPTION WHEN OTHERS THEN s := SQLSTATE; END",
+        )
+
+    def body(self) -> str:
+        last = self._return() if not self._is_trigger else "IF TG_OP = 'DELETE' THEN RETURN OLD; END IF; RETURN NEW"
+        return f"{_DECLARED} BEGIN {self._statements(0)} {last}; END".format(**self._names)
+
+
+def draw_routines(chance: Random) -> list[str]:
+    """Return the statements that create two functions, and some triggers."""
+    made = []
+    for at in range(2):
+        volatility = chance.choice(("STABLE", "VOLATILE"))
+        body = BodyGenerator(chance, is_trigger=False, may_write=volatility == "VOLATILE" and chance.random() < 0.5, helpers=0).body()
+        options = f"{volatility} {chance.choice(('', '', 'STRICT'))}"
+        made.append(f"CREATE OR REPLACE FUNCTION helper_{at}(a int, b text) RETURNS int LANGUAGE plpgsql {options} AS $${body}$$")
+    made += [f"DROP FUNCTION IF EXISTS fired_{at} CASCADE" for at in range(3)]
+    for at in range(chance.randint(1, 3)):
+        body = BodyGenerator(chance, is_trigger=True, may_write=chance.random() < 0.8, helpers=2).body()
+        options = chance.choice(("", "", "", "SECURITY DEFINER SET search_path = public, pg_temp"))
+        made.append(f"CREATE FUNCTION fired_{at}() RETURNS trigger LANGUAGE plpgsql {options} AS $${body}$$")
+        events, when = chance.choice([("INSERT OR UPDATE OR DELETE", "")] * 3 + [("INSERT OR UPDATE", "WHEN (NEW.id % 4 <> 1)")])
+        kind, timing, later = chance.choice([("", "BEFORE", ""), ("", "AFTER", "")] * 3 + [("CONSTRAINT", "AFTER", "INITIALLY DEFERRED")])
+        made.append(f"CREATE {kind} TRIGGER t{at} {timing} {events} ON items {later} FOR EACH ROW {when} EXECUTE FUNCTION fired_{at}()")
+    return made
+
+
+def draw_statement(chance: Random) -> Statement:
+    where = chance.choice(("", "", " WHERE id % 5 <> 2", " WHERE id + 0 > 20"))
+    returning = chance.choice(("", "", "", " RETURNING id, qty, note"))
+    new = f"SELECT g, g % 6, g % 9, g / 3.0, 'new' FROM generate_series(70, {70 + ROWS}) g"
+    return chance.choice(
+        [
+            *[Statement(f"UPDATE items SET qty = qty + 1{where}{returning}")] * 2,
+            Statement(f"UPDATE items SET note = 'n1', price = 100 / (qty - 10){where}"),
+            Statement(f"UPDATE items SET qty = id * 40{where}"),
+            Statement("UPDATE items SET qty = 5 FROM parents p WHERE p.id >= items.parent", is_ordered=False),
+            Statement(f"DELETE FROM items{where}{returning}"),
+            Statement("DELETE FROM parents WHERE id = 2", is_ordered=False),
+            Statement(f"INSERT INTO items (id, parent, qty, price, note) {new}{returning}"),
+            Statement(
+                "INSERT INTO items (id, parent) SELECT g, 1 FROM generate_series(20, 45) g ON CONFLICT (id) DO UPDATE SET qty = 1", False
+            ),
+            Statement("COPY items (id, parent, qty) FROM STDIN", copied="".join([f"{at}\t{at % 6}\t{at % 7}\n" for at in range(60, 90)])),
+            Statement(f"SELECT id, helper_{chance.randrange(2)}(id, note) FROM items{where} ORDER BY id"),
+        ]
+    )
+
+
+def outcome(connection: psycopg.Connection, statement: Statement) -> dict[str, object]:
+    """Run a statement on new rows, and return all that a client can see of it."""
+    connection.execute(REFILL.encode())
+    seen: dict[str, object] = {"notices": (notices := list[str | None]())}
+    connection.add_notice_handler(note := lambda notice: notices.append(notice.message_primary))
+    try:
+        with connection.cursor() as cursor:
+            if statement.copied:
+                with cursor.copy(statement.text.encode()) as copy:
+                    copy.write(statement.copied)
+            else:
+                cursor.execute(statement.text.encode())
+            seen |= {"count": cursor.rowcount, "rows": cursor.fetchall() if cursor.description else None}
+        # A failed batch may leave a larger gap.
+        seen["next number"] = connection.execute("SELECT nextval('log_id_seq')").fetchone()
+    except psycopg.Error as error:
+        seen["error"] = error.sqlstate, error.diag.message_primary if error.sqlstate[:2] in ("P0", "XX") else ""
+    finally:
+        connection.remove_notice_handler(note)
+    return seen | {name: sorted(connection.execute(f"SELECT t::text FROM {name} t".encode()).fetchall()) for name in NAMES}
+
+
+def differences(postgres: str, seeds: Iterator[int], counts: Counter[str]) -> Iterator[str]:
+    """Run a case for each seed, and describe the different outcomes."""
+    with ExitStack() as stack:
+        urls = [postgres]
+        for launcher in (LAUNCHER, (sys.executable, "-m", "tests.differential.small_sizes")):
+            stack.callback((node := NodeProcess(None, launcher=launcher)).kill)
+            node.start()
+            urls.append(f"postgresql://root@{node.address}/defaultdb")
+        theirs, *ours = connections = [stack.enter_context(psycopg.connect(new_database(url, "batches"), autocommit=True)) for url in urls]
+        for connection in connections:
+            connection.execute(f"SET search_path = public; {TABLES}".encode())
+        # All must take the rows in the order of their keys.
+        theirs.execute("SET enable_indexscan = off; SET enable_bitmapscan = off")
+        ours[1].execute("SET executor = rows")
+        for seed in seeds:
+            yield from _case(theirs, ours[seed % 2], seed, counts)
+
+
+def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, counts: Counter[str]) -> Iterator[str]:
+    chance = Random(seed)
+    routines = draw_routines(chance)
+    for connection in (theirs, ours):
+        connection.execute("; ".join(routines).encode())
+    ours.execute(f"SET default_transaction_isolation = '{chance.choice(('serializable', 'read committed'))}'".encode())
+    # SQL leaves open whether a serial column gets its number before or after a function in the same row takes one.
+    has_open_order = any(re.search("INSERT|note_it", each) for each in routines[:2]) and re.search("INSERT[^;]*helper_", " ".join(routines))
+    for statement in [draw_statement(chance) for _ in range(4)]:
+        theirs.execute("TRUNCATE items, parents, linked")
+        found = {"PostgreSQL": outcome(theirs, statement)} if statement.is_ordered and not has_open_order else {}
+        for mode in ("off", "on"):
+            ours.execute(f"SET batch_routines = {mode}".encode())
+            found[f"batches {mode}"] = outcome(ours, statement)
+        counts["statements"] += 1
+        counts["with errors"] += "error" in found["batches on"]
+        if "error" not in found["batches on"] and not statement.copied:
+            plan = outcome(ours, Statement(f"EXPLAIN ANALYZE {statement.text}")).get("rows")
+            counts["with batches"] += " calls in " in str(plan)
+        for (one, first), (other, second) in itertools.pairwise(found.items()):
+            if (key := next((key for key in ("error", *first) if first.get(key) != second.get(key)), None)) is not None:
+                lines = [f"seed {seed}: {key} of {statement.text}", *[each for each in routines if not each.startswith("DROP")]]
+                yield "\n    ".join([*lines, f"{other} {first_difference(second.get(key), first.get(key))} as in {one}"])
+
+
+@click.command()
+@click.option("--seed", default=1, show_default=True)
+@click.option("--minutes", default=5.0, show_default=True)
+def main(seed: int, minutes: float) -> None:
+    """Print the cases with different outcomes."""
+    until, counts = time.monotonic() + 60 * minutes, Counter[str]()
+    seeds = itertools.takewhile(lambda number: number == seed or time.monotonic() < until, itertools.count(seed))
+    with run_postgres() as postgres:
+        for difference in differences(postgres, seeds, counts):
+            counts["differences"] += 1
+            click.echo(difference)
+    click.echo(", ".join([f"{count} {name}" for name, count in counts.items()]))
+    sys.exit(counts["differences"] > 0)
+
+
+if __name__ == "__main__":
+    main()
