@@ -60,6 +60,7 @@ STEPS = (
     Step("frames", "bench.frames", 4),
     Step("dask", "bench.dask_partitions", 1),
     Step("bulk", "bench.bulk", 2),
+    Step("grown", "bench.grown", 3, has_goals=True),
     Step("migrations", "bench.migrations --tables 100", 8),
     Step("large-schema", "bench.large_schema", 2),
     Step("background", "bench.background", 15, has_goals=True),
