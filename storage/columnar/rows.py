@@ -10,7 +10,7 @@ Invariants:
 - Reads of spans leave out dead spans and old versions (`skipping`), which changes no result.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import chain
@@ -117,7 +117,7 @@ class DeltaRows:
 
     def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
         """Read the rows of a span up to some limits, but at least one."""
-        return _first_rows(self, self._reader, span, view, reverse, rows_max, bytes_max, only_keys)
+        return first_of_scan(self.scan, self._reader, span, view, reverse, rows_max, bytes_max, only_keys)
 
 
 class FoldedRows:
@@ -168,19 +168,19 @@ class FoldedRows:
 
     def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
         """Read the rows of a span up to some limits, but at least one."""
-        known = self._dead.known()
-        if rows_max > FEW_ROWS and not only_keys:
-            rows_max = min(rows_max, self._step_rows(span, reverse) or rows_max)
+        known, rows_max = self._dead.known(), self.rows_of_step(span, reverse, rows_max, only_keys)
         if not (known.spans and any(known.within(span, view.ts))):
             found = self._first_rows_of_block(span, view, reverse, rows_max, only_keys)
             if found is not None:
                 return found if found[2] <= bytes_max or len(found[0]) == 1 else _cut_to_size([*found[0]], [*found[1]], bytes_max)
-        return _first_rows(self, self._blocks.reader, span, view, reverse, rows_max, bytes_max, only_keys)
+        return first_of_scan(self.scan, self._blocks.reader, span, view, reverse, rows_max, bytes_max, only_keys)
 
-    def _step_rows(self, span: Span, reverse: bool) -> int | None:
-        """Return how many rows one call may build, if the span begins in a wide block."""
-        entry = next(self._blocks.entries(span, reverse=reverse), None)
-        return None if entry is None or len(entry.zones) < WIDE_COLUMNS else max(STEP_VALUES // len(entry.zones), STEP_ROWS_MIN)
+    def rows_of_step(self, span: Span, reverse: bool, rows_max: int, only_keys: bool) -> int:
+        """Return how many of the wanted rows one call may build.  They are fewer if the span begins in a wide block."""
+        entry = next(self._blocks.entries(span, reverse=reverse), None) if rows_max > FEW_ROWS and not only_keys else None
+        if entry is None or len(entry.zones) < WIDE_COLUMNS:
+            return rows_max
+        return min(rows_max, max(STEP_VALUES // len(entry.zones), STEP_ROWS_MIN))
 
     def _first_rows_of_block(self, span: Span, view: View, reverse: bool, rows_max: int, only_keys: bool) -> FirstRows | None:
         """The fast path: one run has all the first rows of a span, and the delta has nothing up to the last of them."""
@@ -265,9 +265,17 @@ class CachedRows:
             self._spans.keep(done, view.ts, keys[::step], values[::step], only_keys)
 
 
-def _first_rows(
-    rows: Rows, reader: Reader, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool
+def first_of_scan(
+    scan: Callable[..., Iterator[RowChunk]],
+    reader: Reader,
+    span: Span,
+    view: View,
+    reverse: bool,
+    rows_max: int,
+    bytes_max: int,
+    only_keys: bool,
 ) -> FirstRows:
+    """Implement `Rows.first_rows` by `Rows.scan`."""
     keys: list[bytes] = []
     values: list[bytes] = []
     size = 0
@@ -275,7 +283,7 @@ def _first_rows(
     chunk_rows = min(rows_max + reverse, SCAN_CHUNK_ROWS)
     # It cannot read ahead either.  So it ends early if it finds the disk slow, and the request for the rest waits in threads.
     may_end_early = reverse and not reader.guard.is_on
-    for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
+    for chunk_keys, chunk_values in scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
         keys += chunk_keys
         values += chunk_values
         size += sum(map(len, chunk_values))

@@ -34,6 +34,7 @@ from dsdb.store.replica.replica import LEASE, Authority, Replica
 
 with deferrable_imports():
     from dsdb.storage import large_values
+    from dsdb.storage.columnar.intent_rows import RowsWithIntents
 
 REPLY_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of values in the reply to a read by key.  A frame between nodes has at most four times as many."""
@@ -216,12 +217,13 @@ def scan_span(
         raise KvError(BelowThreshold(machine.state.threshold))
     if not is_past and (latch := replica.latches.blocking_span(span, ts)) is not None:
         raise Blocked(latch)
-    rows: CachedRows | FoldedRows = replica.rows
+    rows: CachedRows | RowsWithIntents = replica.rows
     try:
         if machine.provisional.blocks:
             if not is_past:
                 machine.provisional.check_span_read(span, view)
-            rows = rows_seen_by(replica, view, span)
+            if seen := intents_seen_by(replica, view, span):
+                rows = RowsWithIntents(replica.context.blocks, seen, replica.context.dead_spans)
         keys, values, size, is_over = rows.first_rows(span, view, reverse, rows_max, bytes_max, only_keys)
     except IntentsFoundError as error:
         raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None

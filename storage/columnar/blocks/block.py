@@ -91,6 +91,9 @@ class EndedRows(NamedTuple):
 class Blocks:
     """The blocks in one state of the engine."""
 
+    hides_rows = False
+    """Whether `live_between` leaves out more than the ended rows."""
+
     def __init__(self, reader: Reader, cache: ColumnCache | None = None, *, checks_sums: bool = False, number: int | None = None) -> None:
         """number: the write number (`WriteTracker`) before the engine snapshot was made, for scans that use cached merges."""
         self.reader = reader

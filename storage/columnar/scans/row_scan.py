@@ -25,6 +25,8 @@ from dsdb.storage.versions import IntentsFoundError, View, user_key_of
 
 ROWS_AT_ONCE = 1024
 """Rows of a block that are built at once.  With 16 columns this takes 2 to 4 ms."""
+SPARSE = 32
+"""One key costs as much as so many adjacent ones."""
 
 _Chunk = tuple[list[bytes], list[bytes]]
 _RunRows = tuple[BlockEntry, Sequence[int]]
@@ -57,7 +59,7 @@ def scan_folded(blocks: Blocks, span: Span, view: View, reverse: bool, chunk_row
     """Do the same for a span in which the delta has nothing.  Most blocks have one run that the view sees whole, and need no merge."""
     rows_max = min(chunk_rows, ROWS_AT_ONCE)
     for entry in blocks.entries(span, reverse=reverse):
-        if entry.runs or view.ts < entry.max_ts:
+        if entry.runs or view.ts < entry.max_ts or blocks.hides_rows:
             part = span.clipped(Span(entry.first_key, key_after(entry.last_key)))
             yield from _visible(blocks, part, ([], []), view, reverse, rows_max, only_keys)
             continue
@@ -159,10 +161,13 @@ def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, 
         runs, history, last = entry.each_run, _history(blocks, entry, view), min(key_after(entry.last_key), part.end)
         lows, highs = _rows_below(blocks, runs, at), _rows_below(blocks, runs, last)
         while at < last:
-            cuts = [blocks.key(run, rows[rows_max]) for run, rows in _live(blocks, runs, lows, highs) if len(rows) > rows_max]
-            end = min(cuts) if cuts else last
-            ends = highs if not cuts else _rows_below(blocks, runs, end) if entry.runs else [lows[0] + rows_max]
-            yield _piece(blocks, _live(blocks, runs, lows, ends), view, cut_layer(history, at, end), cut_layer(over, at, end), only_keys)
+            live = _live(blocks, runs, lows, highs)
+            end, ends = min([blocks.key(run, rows[rows_max]) for run, rows in live if len(rows) > rows_max], default=last), highs
+            if end < last and entry.runs:
+                live = _live(blocks, runs, lows, ends := _rows_below(blocks, runs, end))
+            elif end < last:
+                live, ends = [(entry, live[0][1][:rows_max])], [live[0][1][rows_max]]
+            yield _piece(blocks, live, view, cut_layer(history, at, end), cut_layer(over, at, end), only_keys)
             at, lows = end, ends
     if over[0]:
         yield cut_layer(over, at, part.end)
@@ -176,12 +181,13 @@ def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_
         runs, history, first = entry.each_run, _history(blocks, entry, view), max(entry.first_key, part.start)
         lows, highs = _rows_below(blocks, runs, first), _rows_below(blocks, runs, at)
         while first < at:
-            cuts = [blocks.key(run, rows[-rows_max]) for run, rows in _live(blocks, runs, lows, highs) if len(rows) > rows_max]
-            start = max(cuts) if cuts else first
-            begins = lows if not cuts else _rows_below(blocks, runs, start) if entry.runs else [highs[0] - rows_max]
-            yield _piece(
-                blocks, _live(blocks, runs, begins, highs), view, cut_layer(history, start, at), cut_layer(over, start, at), only_keys
-            )
+            live = _live(blocks, runs, lows, highs)
+            start, begins = max([blocks.key(run, rows[-rows_max]) for run, rows in live if len(rows) > rows_max], default=first), lows
+            if first < start and entry.runs:
+                live = _live(blocks, runs, begins := _rows_below(blocks, runs, start), highs)
+            elif first < start:
+                live, begins = [(entry, live[0][1][-rows_max:])], [live[0][1][-rows_max]]
+            yield _piece(blocks, live, view, cut_layer(history, start, at), cut_layer(over, start, at), only_keys)
             at, highs = start, begins
     if over[0]:
         yield cut_layer(over, part.start, at)
@@ -191,8 +197,8 @@ def _rows_below(blocks: Blocks, runs: Sequence[BlockEntry], bound: bytes) -> lis
     return [blocks.lower(run, bound) for run in runs]
 
 
-def _live(blocks: Blocks, runs: Sequence[BlockEntry], begins: Sequence[int], ends: Sequence[int]) -> Iterable[_RunRows]:
-    return zip(runs, map(blocks.live_between, runs, begins, ends))
+def _live(blocks: Blocks, runs: Sequence[BlockEntry], begins: Sequence[int], ends: Sequence[int]) -> list[_RunRows]:
+    return list(zip(runs, map(blocks.live_between, runs, begins, ends)))
 
 
 def _history(blocks: Blocks, entry: BlockEntry, view: View) -> Layer:
@@ -206,9 +212,7 @@ def _piece(blocks: Blocks, parts: Iterable[_RunRows], view: View, history: Layer
     for run, live in parts:
         if not (rows := live):
             continue
-        keys = blocks.keys_between(run, first := rows[0], rows[-1] + 1)
-        if run.endings:
-            keys = [keys[row - first] for row in rows]
+        keys = _keys_at(blocks, run, rows)
         if view.ts < run.max_ts:
             is_seen = [version <= view.ts for version in map(blocks.versions(run).item, rows)]
             rows, keys = list(compress(rows, is_seen)), list(compress(keys, is_seen))
@@ -218,3 +222,11 @@ def _piece(blocks: Blocks, parts: Iterable[_RunRows], view: View, history: Layer
         values: list[bytes | None] = [b""] * len(keys) if only_keys else [*blocks.row_values(run, rows)]
         layer = merge_layers(layer, (keys, values))
     return merge_layers(layer, over)
+
+
+def _keys_at(blocks: Blocks, run: BlockEntry, rows: Sequence[int]) -> list[bytes]:
+    first, end = rows[0], rows[-1] + 1
+    if end - first > SPARSE * len(rows):
+        return [blocks.key(run, row) for row in rows]
+    keys = blocks.keys_between(run, first, end)
+    return keys if len(keys) == len(rows) else [keys[row - first] for row in rows]

@@ -4,6 +4,8 @@ after their commit.  So all kinds of reads treat them as they treat other intent
 Invariants:
 - A key has at most one intent, in the delta or in a block intent.
 - Caches of merged rows and dead spans know nothing of block intents, so a read through `WithIntents` must not use them.
+
+Not here: scans of rows that may stop early (`columnar.intent_rows`).
 """
 
 import heapq
@@ -31,14 +33,7 @@ class WithIntents:
         """blocks: of the state that has these block intents."""
         self._blocks = blocks
         self._reader, self.guard = blocks.reader, blocks.reader.guard
-        self._runs: list[list[IntentRows]] = []
-        """Each has block intents that ascend and do not overlap, so a scan opens one of them at a time."""
-        for intent in sorted(intents, key=lambda each: each.entry.first_key):
-            run = next((run for run in self._runs if run[-1].last_key < intent.entry.first_key), None)
-            if run is None:
-                self._runs.append([intent])
-            else:
-                run.append(intent)
+        self._runs = in_runs(intents)
 
     def get(self, family: Family, key: bytes) -> bytes | None:
         """Return the value of a key, or None."""
@@ -108,6 +103,18 @@ class SnapshotWithIntents(WithIntents):
     def release(self) -> None:
         """Release the engine snapshot."""
         self._snapshot.release()
+
+
+def in_runs(intents: Sequence[IntentRows]) -> list[list[IntentRows]]:
+    """Divide block intents into lists that ascend and do not overlap, so that a scan opens one of each list at a time."""
+    runs: list[list[IntentRows]] = []
+    for intent in sorted(intents, key=lambda each: each.entry.first_key):
+        run = next((run for run in runs if run[-1].last_key < intent.entry.first_key), None)
+        if run is None:
+            runs.append([intent])
+        else:
+            run.append(intent)
+    return runs
 
 
 def _rows_below(intent: IntentRows, bound: bytes) -> int:

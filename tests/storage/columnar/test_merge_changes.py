@@ -2,22 +2,26 @@
 
 import random
 from itertools import pairwise
+from unittest import mock
 
 import pyarrow as pa
 import pytest
 from msgspec.structs import replace
 
 from dsdb.storage import mvcc
+from dsdb.storage.columnar import intent_rows
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.block_rows import remove_chunks
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, encode_rows, keys_among, put_chunks
 from dsdb.storage.columnar.blocks.runs import as_of
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.caches.dead_spans import DeadSpans
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.folding.maintenance import collect_garbage, verify
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits, continues, merge_steps
 from dsdb.storage.columnar.format.directory_entry import PAGED_FORMAT, decode_entry
+from dsdb.storage.columnar.intent_rows import RowsWithIntents
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.with_intents import WithIntents
@@ -27,7 +31,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.storage.versions import INTENT_SUFFIX, Intent, View
+from dsdb.storage.versions import INTENT_SUFFIX, Intent, IntentsFoundError, View
 from tests.seeds import seeds
 from tests.storage.merged_rows import merge_rows
 from tests.storage.small_pages import small_pages
@@ -155,12 +159,18 @@ def test_a_merge_that_is_cut_and_repeated_writes_the_versions_of_single_puts(see
 
 @pytest.mark.parametrize("seed", SEEDS)
 @small_pages()
-def test_the_rows_of_block_intents_are_read_as_single_intents(seed: int) -> None:
+def test_the_rows_of_block_intents_are_read_as_single_intents(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(intent_rows, "HIDDEN_MIN", seed % 3 * 4)
     twins, intents, taken = Twins(seed), list[IntentRows](), set[bytes]()
     chance = twins.chance
     for _ in range(4):
         twins.write_singly()
         twins.fold(Timestamp(twins.ts - chance.randrange(2)))
+    for sequence in range(5, 5 + seed % 3):
+        merged, values = twins.lay_several(sequence)
+        twins.ts = Timestamp(twins.ts + 1)
+        twins.merge(merged, is_cut=False)
+        put_all(twins.plain, values, twins.ts)
     twins.ts = Timestamp(twins.ts + 1)
     for sequence in range(1, 5):
         intent, values = twins.lay(sequence, taken)
@@ -174,18 +184,48 @@ def test_the_rows_of_block_intents_are_read_as_single_intents(seed: int) -> None
             engine.write(batch)
     reader = WithIntents(twins.blocks, intents)
     rows, plain = FoldedRows(Blocks(reader, ColumnCache())), DeltaRows(twins.plain)
+    scanned = RowsWithIntents(Blocks(twins.engine, ColumnCache()), intents, DeadSpans(2))
     assert reader.multi_get(Family.DELTA, [key + INTENT_SUFFIX for key in KEYS]) == [
         twins.plain.get(Family.DELTA, key + INTENT_SUFFIX) for key in KEYS
     ]
     assert rows.newest(KEYS) == [mvcc.newest(twins.plain, key) for key in KEYS]
-    views = [View(twins.ts, ATTEMPT, sequence=sequence) for sequence in (1, 3)] + [View(twins.ts, ATTEMPT)]
+    views = [View(twins.ts, ATTEMPT, sequence=sequence) for sequence in (1, 3)] + [View(Timestamp(ts), ATTEMPT) for ts in (3, twins.ts)]
     views += [View(ts, committed={ATTEMPT: Timestamp(twins.ts + 1)}) for ts in (twins.ts, MAX_TIMESTAMP - 1)]
     for view in views:
         assert rows.get_many(KEYS, view) == plain.get_many(KEYS, view)
         for reverse in (False, True):
             span = Span(*sorted(key + chance.choice((b"", b"\x00")) for key in chance.sample(KEYS, 2)))
             found = rows.scan(span, view, reverse=reverse, chunk_rows=chance.choice((1, 5, 100)))
-            assert flat(found) == flat(plain.scan(span, view, reverse=reverse))
+            assert flat(found) == (expected := flat(plain.scan(span, view, reverse=reverse)))
+            for chunk_rows in (1, 5, 100):
+                assert flat(scanned.scan(span, view, reverse=reverse, chunk_rows=chunk_rows)) == expected
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_scan_returns_the_rows_of_block_intents_before_a_foreign_intent(reverse: bool) -> None:
+    twins = Twins(1)
+    intent, values = next(laid for number in range(99) if all((laid := twins.lay(number, set(), KEYS[::2]))[1].values()))
+    batch = twins.engine.new_batch()
+    mvcc.put_intents(batch, {KEYS[21]: replace(intent.intent, attempt_id=b"b" * 16)})
+    twins.engine.write(batch)
+    found: list[bytes] = []
+    with pytest.raises(IntentsFoundError):  # noqa: PT012
+        for keys, _ in RowsWithIntents(twins.blocks, [intent]).scan(SPAN, View(twins.ts, ATTEMPT), reverse=reverse):
+            found += keys
+    assert found == sorted([key for key in values if (key > KEYS[21]) == reverse], reverse=reverse)
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_a_scan_builds_no_rows_that_a_block_intent_deletes(reverse: bool) -> None:
+    engine, keys = MemoryEngine(), [SPAN.start + b"%04d" % number for number in range(3_000)]
+    blocks, ts = Blocks(engine, ColumnCache()), Timestamp(2)
+    merge_rows(engine, blocks, keys, LAYOUTS[1], [pa.array(range(3_000))], Timestamp(1), BlockLimits(2_048, 16_384))
+    stored, chunks = encode_rows(keys[:1_400] + keys[1_600:], LAYOUTS[1], [])
+    entry, intent = decode_entry(keys[-1], stored), Intent(ATTEMPT, keys[0], ts, ts, 1, b"", ts)
+    rows = RowsWithIntents(blocks, [IntentRows(entry, keys[-1], keys_among(entry, chunks), bytes([RowAction.DELETE]) * 2_800, intent)])
+    with mock.patch.object(Blocks, "row_values", autospec=True, side_effect=Blocks.row_values) as built:
+        assert rows.first_rows(SPAN, View(ts, ATTEMPT), reverse, 1, 1 << 20, False)[0] == (keys[1_599 if reverse else 1_400],)
+    assert sum(len(call.args[2]) for call in built.call_args_list) <= 2
 
 
 @pytest.mark.parametrize(("text_bytes", "is_rewritten"), [(0, True), (100, False)])
