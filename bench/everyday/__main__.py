@@ -4,7 +4,8 @@
 
 An operation is one call of an ORM: mostly one statement, else several or a transaction.  Each run has other values.  They are sent as
 parameters, as SQLAlchemy does, and as literals in the text, as Django does.  Then pgbench and sysbench run, and at last the
-ordinary statements on skewed tables (`--only skewed`), which need an optimiser that sees values, and those on wide rows (`--only wide`).
+ordinary statements on skewed tables (`--only skewed`), which need an optimiser that sees values, those on wide rows (`--only wide`),
+and some that cost much processor time (`--only costly`).
 
 Goals: a geometric mean of at most 2.5 times PostgreSQL's latency, none above 8, and with literals at most 1.3 times the time.
 On wide rows, 3.5 and 10 times.  With `--only "pgbench -S" --clients 8 --nodes 1`, half of PostgreSQL's rate.
@@ -24,7 +25,7 @@ from typing import NamedTuple
 import click
 import psycopg
 
-from bench.everyday import ordinary, recording, report, shop, tools, wide
+from bench.everyday import costly, ordinary, recording, report, shop, tools, wide
 from bench.everyday.replay import OURS, REFERENCE, WARM_UP, Measured, Run, measure
 from bench.everyday.skewed import ROWS_MIN, Skewed
 from bench.sides.dsdb_cluster import NODES, SYSTEM_RANGE, DsdbSide
@@ -40,7 +41,7 @@ WIDE_REST_S = 20
 """After a load, idle nodes write the row pages of wide tables."""
 WIDE_USE_S = 60
 """The wide statements are measured again after so many seconds of small queries, which fill the caches and attract the leases."""
-NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES, *wide.NAMES]
+NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES, *wide.NAMES, *costly.NAMES]
 
 
 @click.command()
@@ -86,7 +87,8 @@ def main(
         figures += loads(databases, [name for name in names if name in tools.LOADS], seconds, turns, clients)
         skewed = ordinary_statements(databases, [name for name in names if name in ordinary.NAMES], rows, timing, analyzes=not no_analyze)
         figures += wide_statements(databases, [name for name in names if name in wide.NAMES], scale, timing)
-    click.echo("".join(f"\n{name}: {value}; {compared}" for name, value, compared in [*figures, *skewed]))
+        costs = costly_statements(databases, [name for name in names if name in costly.NAMES], turns)
+    click.echo("".join(f"\n{name}: {value}; {compared}" for name, value, compared in [*figures, *skewed, *costs]))
     if databases.has_failed:
         raise click.ClickException("dsdb has failed, as printed above")
     if not elsewhere and nodes == NODES and runs >= RUNS and turns >= TURNS and warm_up == WARM_UP:
@@ -209,6 +211,23 @@ def _use_wide_tables(databases: Databases, data: WideSchema) -> None:
                 connection.execute(statement.sql, statement.parameters)
             if time.monotonic() > until:
                 return
+
+
+def costly_statements(databases: Databases, names: Sequence[str], turns: int) -> list[report.Figure]:
+    """Measure the processor time of some statements."""
+    if not names:
+        return []
+    figures = []
+    with ExitStack() as stack:
+        connections = {side: stack.enter_context(psycopg.connect(url, autocommit=True)) for side, url in databases.urls().items()}
+        pids = {cluster.name: cluster.servers() for cluster in databases.clusters} | {REFERENCE: [connections[REFERENCE].info.backend_pid]}
+        for line, figure in costly.measure(names, {side: costly.Server(each, pids[side]) for side, each in connections.items()}, turns):
+            click.echo(line)
+            if figure is None:
+                databases.note_fault(OURS, "the answers differ")
+            else:
+                figures.append(figure)
+    return figures
 
 
 def _measured(databases: Databases, runs: Mapping[str, Sequence[Run]], tables: Sequence[str], timing: Timing) -> list[Measured]:
