@@ -130,6 +130,13 @@ class SessionLocks:
         self._satisfied = watches, known if missing else len(self.of_transaction)
         return missing
 
+    def lacks_any(self, locks: Iterable[Lock], watches: Mapping[int, TableWatch]) -> bool:
+        """Tell whether a statement with some implicit locks would have to ask for one."""
+        found = [(lock, watches.get(lock.target.number)) for lock in locks]
+        return bool(self.missing(watches)) or any(
+            watch and lock.mode.is_among(watch.modes) and not self._has(lock) for lock, watch in found
+        )
+
     def _has(self, lock: Lock) -> bool:
         """Tell whether an implicit lock is granted, or an explicit one that keeps out all that it would."""
         if (claim := self.claims.get(lock)) is not None and claim.is_granted:

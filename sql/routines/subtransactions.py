@@ -55,7 +55,13 @@ class InnerSavepoint:
 
 
 @asynccontextmanager
-async def subtransaction(execution: Execution, nesting: Nesting, first: Callable[[], Awaitable[None]] | None) -> AsyncIterator[None]:
+async def subtransaction(
+    execution: Execution,
+    nesting: Nesting,
+    first: Callable[[], Awaitable[None]] | None,
+    *,
+    undone_by: tuple[type[Exception], ...] = (SqlError,),
+) -> AsyncIterator[None]:
     """See `Frame.subtransaction`.  first: work of the calling statement that a rollback must not undo."""
     if first is not None:
         await first()
@@ -63,7 +69,7 @@ async def subtransaction(execution: Execution, nesting: Nesting, first: Callable
     nesting.subtransactions += 1
     try:
         yield
-    except SqlError:
+    except undone_by:
         await savepoint.roll_back()
         raise
     finally:

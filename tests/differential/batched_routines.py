@@ -106,6 +106,7 @@ class BodyGenerator:
         choices += [
             "UPDATE parents SET total = total * 2 + coalesce({qty}, 1) WHERE id = {parent}",
             "UPDATE parents SET total = total - 1 WHERE id < {parent}",
+            f"UPDATE parents SET label = {text} WHERE id = {{parent}}",
             "INSERT INTO tags VALUES ({parent}, {id}) ON CONFLICT (item) DO UPDATE SET uses = tags.uses * 3 % 1000 + excluded.uses",
             f"INSERT INTO parted (item, body) VALUES ({{id}}, {text})",
             f"INSERT INTO linked VALUES ({{parent}}, {text})",

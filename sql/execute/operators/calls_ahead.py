@@ -91,7 +91,7 @@ class CallsAhead(msgspec.Struct, eq=False):
     async def _try(self, rows: Sequence[Row], nesting: Nesting) -> list[Any]:
         execution, reading, is_volatile = self.run.execution, self.run.fork(), self.calls.is_volatile
         session, audit = execution.session, execution.services.audit
-        if session.reads_past or session.epoch.is_guarded or is_statement_heavy() or (audit is not None and audit.is_on):
+        if session.reads_past or is_statement_heavy() or (audit is not None and audit.is_on):
             return []
         reading.reader = txn = execution.root.whole_txn if is_volatile else execution.txn
         lockstep = Lockstep(reading)

@@ -457,7 +457,7 @@ class _Action:
         for rule in [each.descriptor for each in write.table_rules if each.descriptor.is_instead]:
             message = f'rule "{rule.name}" cannot replace the action of foreign key "{reference.foreign_key.name}"'
             raise FeatureNotSupportedError(message, hint="Rows could be left without the rows that they refer to.")
-        self._compiled, self._deletes = CompiledWrite(write, scalars, no_query), write.command == DELETE
+        self._compiled, self._deletes = CompiledWrite(write, scalars, no_query, keeps_order=True), write.command == DELETE
         self._steps = self._compiled.steps(write.actions[0], given)
         self._carried = carried_columns(write, frozenset()) if target.rows.detachable else frozenset()
         self._reading = target.rows.carrying(self._carried)

@@ -228,5 +228,11 @@ async def queue_columns(
     fires = [np.isin(rows.order, await _chosen(each, rows, execution)) for each in fired]
     arrays = [*old_arrays, *new_arrays, *map(pa.array, fires)]
     batch = pa.record_batch(arrays, names=list(map(str, range(len(arrays)))))
-    if (is_needed := np.logical_or.reduce(fires)).any():
-        queue.add([(QueuedColumns(fired, await triggers.spooled(batch if is_needed.all() else batch.filter(is_needed), execution)),)])
+    if not (is_needed := np.logical_or.reduce(fires)).any():
+        return
+    kept = await triggers.spooled(batch if is_needed.all() else batch.filter(is_needed), execution)
+    # A write begins with small batches, whose triggers can fire together.
+    if queue.events and type(last := queue.events[-1][0]) is QueuedColumns and last.triggers is fired and last.rows.schema == kept.schema:
+        last.rows = pa.concat_tables([last.rows, kept])
+    else:
+        queue.add([(QueuedColumns(fired, kept),)])

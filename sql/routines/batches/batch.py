@@ -4,7 +4,8 @@ Invariants:
 - The results, the written rows, their numbers from sequences and the notices are those of one call after another.
 - No call reads a table that a call writes, or that the calling statement is in the middle of writing.
 - A batch that fails leaves nothing.  The calls that replace it get the numbers that it has taken from sequences.
-- Under READ COMMITTED, all queries of a trial share one fresh snapshot (rule 47).
+- Under READ COMMITTED, all queries of a trial share one fresh snapshot (rule 47).  A write may wait for a lock, after which single calls
+  would read newer rows.  So a batch that writes repeats its queries once it has all locks, and fails if a result has changed.
 """
 
 import sys
@@ -21,9 +22,10 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.execute.operators.call_batches import BusyTable, Returned
 from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_values
+from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding, clear_frames
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_statement
-from dsdb.sql.routines.batches.writes import HeldWrite, family_id, make_writes
+from dsdb.sql.routines.batches.writes import CallContext, HeldWrite, family_id, make_writes
 from dsdb.sql.routines.catalog_release import commits_with_catalog, leave_catalog
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.subtransactions import subtransaction
@@ -39,6 +41,8 @@ T = TypeVar("T")
 
 DEPTH_MAX = 8
 """Calls within calls in a batch."""
+FAILURES = (OutOfStepError, TableChangedError, SqlError)
+"""The errors after which single calls replace a batch."""
 FAILURES_MAX = 2
 """A statement no longer tries a routine in batches once so many more have failed than succeeded."""
 
@@ -63,7 +67,7 @@ class Batch:
         self._busy = busy
         self.may_have_effects = nesting.reader is None
         """False for calls that their caller may not want."""
-        self.owners: tuple[RoutineDescriptor, ...] = ()
+        self._owners: tuple[RoutineDescriptor, ...] = ()
         """The routines in progress that have a user or settings of their own."""
         self.calls: dict[str, int] = defaultdict(int)
         """By the names of the routines."""
@@ -75,6 +79,8 @@ class Batch:
         self._referred: dict[int, TableDescriptor] = {}
         """The tables in which foreign keys look for rows."""
         self._writes: dict[int, list[HeldWrite]] = {}
+        self._queries: list[tuple[CallContext, Callable[[], Awaitable[bool]]]] = []
+        """Each runs a query again, and tells whether it has the same results."""
         self._notices: list[tuple[int, Frame, Notice]] = []
         self._holding, self._size_bytes = Holding(), 0
         self.snapshot = ExitStack()
@@ -94,15 +100,15 @@ class Batch:
             raise OutOfStepError(f"{routine.name}() is nested too deeply, or reads at another snapshot than the other calls")
         # A stable function reads as its calling statement does, which is here one of a volatile function.
         execution = self._execution.within(self._execution.root.whole_txn) if self._depth and self._is_volatile else self._execution
-        frame, owners = execution.services.new_frame(execution, nesting, call, trigger), self.owners
+        frame, owners = execution.services.new_frame(execution, nesting, call, trigger), self._owners
         has_settings = routine.is_security_definer or bool(routine.settings)
-        self.owners, self._depth = (*owners, routine) if has_settings else owners, self._depth + 1
+        self._owners, self._depth = (*owners, routine) if has_settings else owners, self._depth + 1
         nesting.trigger_depth += trigger is not None
         try:
             with own_settings(execution, routine, nesting) if has_settings else nullcontext():
                 return await body.run_for_set(frame, self, order, arguments)
         finally:
-            self.owners, self._depth = owners, self._depth - 1
+            self._owners, self._depth = owners, self._depth - 1
             nesting.trigger_depth -= trigger is not None
 
     async def values_of(self, call: RoutineCall, order: Places, arguments: Sequence[CallValues]) -> CallValues:
@@ -141,14 +147,26 @@ class Batch:
         self._read |= {family_id(table, self._execution): table for table in tables}
         self._check_tables()
 
-    def hold_write(self, held: HeldWrite, reads: Iterable[TableDescriptor]) -> None:
+    def context_of(self, frame: Frame) -> CallContext:
+        """Return the surroundings of the present statement of a body."""
+        return CallContext(frame, self._owners, self._nesting.trigger_depth)
+
+    def note_results(self, frame: Frame, are_unchanged: Callable[[], Awaitable[bool]]) -> None:
+        """Keep a function that checks the results of a query, if single calls would each have a fresh snapshot."""
+        if self._is_volatile and self._execution.txn.isolation is Isolation.READ_COMMITTED:
+            self._queries.append((self.context_of(frame), are_unchanged))
+
+    def hold_write(self, held: HeldWrite, reads: Sequence[TableDescriptor]) -> None:
         """Keep a write until the trial ends.  reads: its tables.  Raises OutOfStepError."""
         execution, write = self._execution, held.write
-        if not self.may_have_effects or not held.frame.is_volatile:
+        if not self.may_have_effects or not held.context.frame.is_volatile:
             raise OutOfStepError("writes where not each call is sure to be made")
         earlier = self._writes.setdefault(family := family_id(write.table, execution), [])
         if earlier and not held.is_like(earlier[0]):
             raise OutOfStepError(f'writes to "{write.table.name}" in different ways')
+        is_overtaking = earlier and family != next(reversed(self._writes))
+        if is_overtaking and any(family_id(table, execution) != family for table in reads):
+            raise OutOfStepError(f'reads other tables in a write to "{write.table.name}" that would overtake other writes')
         others = [each.write.sequence_ids for own in self._writes.values() if own is not earlier for each in own]
         if not all(map(write.sequence_ids.isdisjoint, [*others, self._busy.sequence_ids if self._busy else ()])):
             raise OutOfStepError(f'takes the numbers for "{write.table.name}" from a sequence of another table')
@@ -175,13 +193,22 @@ class Batch:
                 raise OutOfStepError(f'reads "{writes[0].write.table.name}", which other calls write')
 
     async def make_effects(self) -> None:
-        """Make the writes, and send the notices.  Raises SqlErrors, after it has undone the writes."""
+        """Make the writes, and send the notices.  Raises one of `FAILURES`, after it has undone the writes."""
         if self._writes:
-            async with subtransaction(self._execution, self._nesting, None):
+            async with subtransaction(self._execution, self._nesting, None, undone_by=FAILURES):
                 for writes in self._writes.values():
                     await make_writes(writes)
+                await self._check_queries()
         for _, frame, notice in sorted(self._notices, key=itemgetter(0)):
             frame.notice(notice)
+
+    async def _check_queries(self) -> None:
+        with self.snapshot:
+            for context, are_unchanged in self._queries:
+                await self.begin_reading()
+                with context.entered():
+                    if not await are_unchanged():
+                        raise OutOfStepError("another transaction has changed rows that the calls had read")
 
 
 async def run_batch(
@@ -202,7 +229,7 @@ async def run_batch(
                 with batch.snapshot:
                     found: Any = await work(batch)
                 await batch.make_effects()
-            except (OutOfStepError, TableChangedError, SqlError) as error:
+            except FAILURES as error:
                 if isinstance(error, SqlError) and not is_catchable(error):
                     raise
                 give_back()
@@ -224,8 +251,8 @@ def _obstacle(execution: Execution) -> str:
         return "batch_routines is off"
     if audit is not None and audit.is_on:
         return "the audit log records each statement"
-    if session.reads_past or session.epoch.is_guarded:
-        return "the statement reads the past, or waits for a schema change"
+    if session.reads_past:
+        return "the statement reads the past"
     return "the statement has large values" if is_statement_heavy() else ""
 
 

@@ -158,11 +158,21 @@ class SetStatement:
         keys: Sequence[Hashable] = list(map(repr, values)) if any(each.kind in _SPELLED_KINDS for each in types) else values
         keys = range(len(values)) if self._query.effects.has_volatile else keys
         runs = {key: list(map(Parameter, types, row)) for key, row in dict(zip(keys, values)).items()}
-        found: list[Sequence[Row]] = []
-        for part in slices(list(runs.values()), 1):
+        found = await self._run_each(distinct := list(runs.values()), wanted)
+
+        async def are_unchanged() -> bool:
+            return await self._run_each(distinct, wanted) == found
+
+        batch.note_results(frame, are_unchanged)
+        by_key = dict(zip(runs, found))
+        return [by_key[key] for key in keys]
+
+    async def _run_each(self, runs: Sequence[Sequence[Parameter]], wanted: int) -> list[Sequence[Row]]:
+        frame, found = self._calls.frame, list[Sequence[Row]]()
+        for part in slices(runs, 1):
             for parameters, rows in zip(part, await frame.first_rows(self._statement, part, wanted)):
                 found.append((await frame.run(self._statement, parameters, wanted, stops=True)).rows or () if rows is None else rows)
-        return list(map(dict(zip(runs, found)).__getitem__, keys))
+        return found
 
     async def write(self) -> bool:
         """Keep a write until the trial ends.  Return whether it is known to write one row for each call."""
@@ -170,7 +180,7 @@ class SetStatement:
         assert write is not None, "it writes"
         columns = self._parameters if self._formulas is None else await self._formulas.of(self._calls, self._parameters)
         untyped = [Parameter(each.type, None) for each in self._parameters]
-        batch.hold_write(HeldWrite(write, frame, self._statement, untyped, batch.owners, order, columns), self._query.effects.reads)
+        batch.hold_write(HeldWrite(write, batch.context_of(frame), self._statement, untyped, order, columns), self._query.effects.reads)
         return self._formulas is not None
 
 

@@ -102,18 +102,34 @@ class WaitingWrite:
         await writing.finish()
 
 
+class CallContext(NamedTuple):
+    """The surroundings of a statement of a body.  owners: the routines around it that have a user or settings of their own."""
+
+    frame: Frame
+    owners: Sequence[RoutineDescriptor]
+    trigger_depth: int
+
+    def entered(self) -> ExitStack:
+        """Restore them after the call has ended."""
+        nesting = self.frame.nesting
+        with ExitStack() as stack:
+            stack.callback(setattr, nesting, "trigger_depth", nesting.trigger_depth)
+            nesting.trigger_depth = self.trigger_depth
+            for routine in self.owners:
+                stack.enter_context(own_settings(self.frame.execution, routine, nesting))
+            return stack.pop_all()
+
+
 class HeldWrite(NamedTuple):
     """A write for some calls.
 
-    owners: the routines around it that have a user or settings of their own; order: the place of each call among all of the batch;
-    columns: the values of its row if the write has `values`, and else its parameters.
+    order: the place of each call among all of the batch; columns: the values of its row if the write has `values`, and else its parameters.
     """
 
     write: WaitingWrite
-    frame: Frame
+    context: CallContext
     statement: NestedStatement
     parameters: Sequence[Parameter]
-    owners: Sequence[RoutineDescriptor]
     order: Places
     columns: Sequence[CallValues]
 
@@ -122,15 +138,8 @@ class HeldWrite(NamedTuple):
         own, others = self.write, other.write
         if own.values is None or others.values is None:
             return own.values is None and others.values is None
-        users = [[each.owner_id for each in held.owners if each.is_security_definer][-1:] for held in (self, other)]
+        users = [[each.owner_id for each in held.context.owners if each.is_security_definer][-1:] for held in (self, other)]
         return (own.table.table_id, own.sequence_ids, users[0]) == (others.table.table_id, others.sequence_ids, users[1])
-
-    def entered(self) -> ExitStack:
-        """Give the session the user and the settings of its routine."""
-        with ExitStack() as stack:
-            for routine in self.owners:
-                stack.enter_context(own_settings(self.frame.execution, routine, self.frame.nesting))
-            return stack.pop_all()
 
 
 async def make_writes(writes: Sequence[HeldWrite]) -> None:
@@ -140,8 +149,10 @@ async def make_writes(writes: Sequence[HeldWrite]) -> None:
         await _run_each(writes)
         return
     _, columns = merged_values([(each.order, each.columns) for each in writes])
-    with first.entered():
-        await first.frame.within_statement(lambda execution: first.write.insert(columns, execution), first.statement, first.parameters)
+    with first.context.entered():
+        await first.context.frame.within_statement(
+            lambda execution: first.write.insert(columns, execution), first.statement, first.parameters
+        )
 
 
 async def _run_each(writes: Sequence[HeldWrite]) -> None:
@@ -151,8 +162,8 @@ async def _run_each(writes: Sequence[HeldWrite]) -> None:
         same = list(following)
         held = same[0][0]
         for part in slices(same, 1):
-            with held.entered():
-                await held.frame.run_many(held.statement, [each.type for each in held.parameters], list(map(itemgetter(1), part)))
+            with held.context.entered():
+                await held.context.frame.run_many(held.statement, [each.type for each in held.parameters], list(map(itemgetter(1), part)))
 
 
 def family_id(table: TableDescriptor, execution: Execution) -> int:

@@ -409,8 +409,8 @@ async def _run_once(
     is_command = type(statement.tree) not in ROW_STATEMENTS
     is_exclusive = session.transaction is not None and session.transaction.exclusion is not None
     if is_command or is_exclusive or session.reads_past or session.epoch.catalog is not before or session.epoch.is_guarded:
-        if root.services.watches.by_table:
-            nesting.check_alone()  # it may wait for a table lock, and must then see the writes of its holder
+        if nesting.reader is not None and locks.lacks_any(cached.locks, root.services.watches.by_table):
+            raise OutOfStepError("may wait for a table lock")  # it must then see the writes of the lock's holder
         await enter_tables(cached, execution)
     else:
         locks.of_transaction.update(cached.locks)

@@ -4,7 +4,9 @@
 """
 
 import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import pytest
@@ -141,3 +143,32 @@ def test_counters_and_logs_stay_exact_beside_other_writers(db: Connection, level
     assert sum(changed) == 3 * 4 * 26
     totals = "SELECT (SELECT sum(n) FROM totals), (SELECT count(DISTINCT body) FROM log), sum(qty - id) FROM t"
     assert one(db, totals) == (sum(changed),) * 3
+
+
+def test_a_query_after_a_write_sees_the_changes_of_the_lock_s_holder(db: Connection) -> None:
+    db.execute("INSERT INTO log (id) VALUES (1)")
+    lock = "UPDATE totals SET n = n WHERE id = NEW.kind"
+    store = "UPDATE totals SET n = found_rows WHERE id = NEW.kind"
+    add_trigger(db, "AFTER UPDATE", f"DECLARE found_rows int; BEGIN {lock}; SELECT count(*) INTO found_rows FROM log; {store}; END")
+    (schema,) = one(db, "SHOW search_path")
+    with db.clone() as holder, db.clone() as waiter, ThreadPoolExecutor(1) as pool:
+        for each in (holder, waiter):
+            each.execute(f"SET search_path = {schema}; SET isolation_mode = postgres; SET default_transaction_isolation = 'read committed'")
+        holder.execute("BEGIN; SELECT FROM totals WHERE id = 1 FOR NO KEY UPDATE; INSERT INTO log (id) VALUES (2)")
+        (pid,) = one(waiter, "SELECT pg_backend_pid()")
+        done = pool.submit(waiter.execute, f"{UPDATE} WHERE kind = 1 AND id < 30")
+        while not done.done() and not one(db, f"SELECT pg_blocking_pids({pid})")[0]:
+            time.sleep(0.01)
+        holder.execute("COMMIT")
+        done.result()
+    assert one(db, "SELECT n FROM totals WHERE id = 1") == (2,)
+
+
+def test_a_migration_runs_its_new_trigger_in_batches(db: Connection) -> None:
+    db.execute("SET isolation_mode = postgres; BEGIN")
+    add_trigger(db, "AFTER UPDATE", f"PERFORM FROM totals WHERE id = NEW.kind; {LOGGING}")
+    lines = routine_lines(db, UPDATE)
+    db.execute("COMMIT")
+    lines += routine_lines(db, UPDATE)
+    db.execute("RESET isolation_mode")
+    assert lines == [f"Routine f: {ROWS} calls in 1 batch"] * 2
