@@ -89,9 +89,15 @@ class StoredGenerator(Generator):
         others = ["coalesce(n, m, 0)", "CASE WHEN m > 1 THEN n ELSE 0.5 END", "round(n * 1.19, 2)"]
         return self._one(*"nnnmmp", *others, f"n * {self.column()}", f"abs({self.column()} - m) * 0.50", "-n", f"n + {self._one(*_BOUNDS)}")
 
+    def _list_test(self, value: str) -> str:
+        items = [self._one(*_BOUNDS, "0.25", "1.5", "0.000") for _ in range(self._chance.randint(1, 8))]
+        listed, array = ", ".join([*items, *self._one("", "", "m")]), f"ARRAY[{', '.join(items)}]::numeric[]"
+        return self._one(f"{value} IN ({listed})", f"{value} NOT IN ({listed})", f"{value} = ANY ({array})", f"{value} <> ALL ({array})")
+
     def query(self) -> str:
         one, other, first = self._plain(), self._plain(), self._chance.randrange(9_000)
         test = f"{one} {self._one(*OPERATORS)} {self._one(other, 'i', 'd', *[self._one(*_BOUNDS)] * 3)}"
+        test = self._one(test, test, self._list_test(one))
         rows = self._one("t", "t", "t", f"(SELECT * FROM t WHERE id > {first}) t", f"(SELECT * FROM t WHERE {test}) t")
         totals = f"sum({one}), avg({other}), trim_scale(min({one})), trim_scale(max({other})), count({one})"
         side = self._one("", "LEFT", "FULL")

@@ -6,7 +6,7 @@ the scales of the results are computed beside them, as integers:
     price > 5             ─▶   price_value > 5
     sum(price * 3)        ─▶   sum(price_value * 3), cut to max(price_scale + 0) digits after the point
 
-Comparisons, casts to other numbers, formulas with quotients, sums, averages and extremes take the numbers.  All other uses keep the texts.
+Comparisons, IN, casts to other numbers, formulas with quotients, sums, averages and extremes take the numbers.  Other uses keep the texts.
 
 Invariants:
 - The results stay the same.  A number has at most _DIGITS_MAX digits, so neither it nor its sum overflows.
@@ -39,6 +39,7 @@ from dsdb.sql.ir.scalars import (
     ColumnRef,
     Comparison,
     Constant,
+    InList,
     Scalar,
     call,
     call_of,
@@ -46,6 +47,7 @@ from dsdb.sql.ir.scalars import (
     cast_of,
     constant,
     decimal_type,
+    in_list,
     negated,
     null_test,
     type_of,
@@ -53,6 +55,9 @@ from dsdb.sql.ir.scalars import (
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INT, NUMERIC, SqlType
 
 _DIGITS_MAX = 26
+_ITEMS_MAX = 64
+"""Longest list whose items become numbers.  DuckDB computes only one key for each row to search a longer one."""
+_AMONG, _NOT_AMONG = "=ANY(any,anyarray)", "<>ALL(any,anyarray)"
 _ARITHMETIC = frozenset({*[f"{name}(numeric,numeric)" for name in "+-*"], "neg(numeric)", "abs(numeric)"})
 _AGGREGATES = frozenset({"sum(numeric)", "avg(numeric)", "min(any)", "max(any)"})
 
@@ -84,6 +89,8 @@ def with_scaled_values(value: Scalar, columns: Mapping[str, Scaled]) -> Scalar:
     def replaced(node: Scalar) -> Scalar | None:
         if isinstance(node, SubQuery):
             return node
+        if (listed := _of_list(node, columns)) is not None:
+            return listed
         if not _takes_numbers(node):
             return None
         found = [number_of(each, columns) for each in node.operands]
@@ -110,6 +117,23 @@ def _takes_numbers(node: Scalar) -> bool:
     if isinstance(node, Cast):
         return node.type == DOUBLE or is_fixed_number(node.type)
     return isinstance(node, Comparison) or call_of(node) == QUOTIENT or (call_of(node) in _ARITHMETIC and divides(node))
+
+
+def _of_list(node: Scalar, columns: Mapping[str, Scaled]) -> Scalar | None:
+    """Return IN, or = ANY and <> ALL of a constant array, over numbers of fixed scale; None for other nodes, and if it needs a text."""
+    if isinstance(node, InList):
+        items = node.operands[1:]
+    elif call_of(node) in (_AMONG, _NOT_AMONG) and isinstance(array := node.operands[1], Constant) and isinstance(array.value, tuple):
+        items = tuple([constant(each, NUMERIC) for each in array.value[: _ITEMS_MAX + 1]])
+    else:
+        return None
+    if not 0 < len(items) <= _ITEMS_MAX or (tested := number_of(node.operands[0], columns)) is None:
+        return None
+    numbers = [each.value for each in [_scaled(item, columns) for item in items] if each is not None]
+    if len(numbers) < len(items) or lack_common_type(list(map(type_of, [tested.value, *numbers]))):
+        return None
+    found = in_list(tested.value, numbers)
+    return negated(found) if call_of(node) == _NOT_AMONG else found
 
 
 def _compared(node: Comparison, operands: Sequence[Scalar]) -> Scalar:

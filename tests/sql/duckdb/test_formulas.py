@@ -152,6 +152,23 @@ def test_plain_columns_keep_their_scales_as_numbers(query: str, monkeypatch: pyt
     assert len(found) == 1
 
 
+@pytest.mark.parametrize(
+    ("test", "count"),
+    [
+        ("n IN (3, 0.40, 0.05)", 3),
+        ("n NOT IN (3, d * 0)", ROWS - 2),
+        ("n = ANY (ARRAY[3, 0.4])", 2),
+        ("n <> ALL (ARRAY[3, 0.4])", ROWS - 2),
+    ],
+)
+def test_a_list_is_compared_with_the_numbers(test: str, count: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    found = list[object]()
+    monkeypatch.setattr(scaled_scans, "SCALED_ROWS_MIN", 1)
+    monkeypatch.setattr(scaled_scans, "with_scaled_columns", lambda *given: found.append(given[1]) or with_scaled_columns(*given))
+    assert run(f"SELECT count(*) FROM t WHERE {test}")[0] == [(count,)]
+    assert len(found) == 1
+
+
 def test_the_numbers_of_an_array_are_read_once_and_within_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     read, part_of = list[int](), scaled_columns.part_of
     monkeypatch.setattr(scaled_columns, "part_of", lambda texts: read.append(len(texts)) or part_of(texts))
