@@ -6,7 +6,8 @@
     a = 1 AND (b > $1 OR b = $1 AND c > $2)        two branches: a = 1 AND b > $1, and a = 1 AND b = $1 AND c > $2
 
 `key_access` reads the constraints of the conditions, once for each plan.  `KeyAccess.spans` computes the spans for given parameters,
-and `KeyAccess.finder` generates a function that does the same for a plan that runs often.
+and `KeyAccess.finder` generates a function that does the same for a plan that runs often.  That function also tests the value of an
+outer row once: with `a = outer.x AND a <> 1`, it gives no span if `outer.x` is 1.
 
 Invariants:
 - The spans have all rows that satisfy the conjunction.  A row in them satisfies it if it satisfies the residual.
@@ -29,9 +30,11 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.ir.evaluate import ScalarWriter, leaf_of, row_maker
+from dsdb.sql.ir.evaluate import ScalarWriter, compile_scalar, leaf_of, row_maker
+from dsdb.sql.ir.properties import has_unseen_spellings, is_harmless
+from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.rewriting import column_names
-from dsdb.sql.ir.scalars import Comparator, Comparison, InList, Or, Scalar, comparison, conjuncts_of, disjuncts_of
+from dsdb.sql.ir.scalars import Comparator, Comparison, InList, Or, Parameter, Scalar, comparison, conjunction, conjuncts_of, disjuncts_of
 from dsdb.sql.plan.access.constraints import (
     NULL_VALUE,
     Compared,
@@ -84,6 +87,8 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """One for each branch of an OR, with the other conditions.  Their spans take the place of its own."""
     skipped: int | None = None
     """The place in `equal` of a column without a condition.  A scan must find its values first (`with_skipped`)."""
+    columns: Mapping[str, int] = {}
+    """The position in the table of each column that the conditions may name."""
 
     @cached_property
     def is_point(self) -> bool:
@@ -244,6 +249,18 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def _keys(self, parameters: Sequence[Datum]) -> list[bytes]:
         return [span.start for span in self.spans(parameters)]
 
+    def _tests_of_pinned(self) -> Iterator[tuple[int, Value]]:
+        """Yield the residual of each column that an outer row may pin, as a function of its value, and the column's place in `equal`."""
+        tests = [each for each in self.residual if is_harmless(each) and not _has_outer_column(each)]
+        if not tests or not any(map(_has_outer_column, self.taken)):
+            return
+        for place, position in enumerate(rows_of(self.table).key_positions[: len(self.equal)]):
+            own, type_ = {name: 0 for name, at in self.columns.items() if at == position}, self.table.columns[position].type
+            condition = conjunction([each for each in tests if (names := column_names([each])) and names <= own.keys()])
+            # Only then is the pinned value the datum that the rows have.
+            if condition is not None and type_.has_plain_equality and not (type_.has_key_bytes or has_unseen_spellings(type_)):
+                yield place, compile_scalar(condition, own)
+
     def _write_box(self, writer: ScalarWriter, parameters: str, found: str, *, is_point: bool) -> None:
         """Write the code that adds the keys or spans of an access without branches to a list."""
         source, rows, limits = writer.source, rows_of(self.table), (*self.lower, *self.upper)
@@ -268,6 +285,8 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             if is_point:
                 source.line(f"{found}.append({key(*terms)})")
                 return
+            for place, test in self._tests_of_pinned():
+                blocks.enter_context(source.block(f"if {bind(test, 'test')}(({terms[place]},), {parameters})"))
             after = bind(key_after if len(terms) == len(rows.key_codec.columns) else prefix_end, "after")
             if not self.is_bounded:
                 source.line(f"start = {key(*terms)}; end = {after}(start)")
@@ -281,6 +300,10 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             else:
                 source.line(f"start, end = {bind(partial(self._span, rows), 'span')}({prefix}, {tuple_of(terms)}, {ends[0]})")
             source.line(f"if start < end: {found}.append({bind(partial(tuple.__new__, Span), 'span')}((start, end)))")
+
+
+def _has_outer_column(condition: Scalar) -> bool:
+    return any(isinstance(node, Parameter) and node.outer_column is not None for node in own_nodes(condition))
 
 
 def _choices(values: Sequence[Value], _: Sequence[Datum], parameters: Sequence[Datum]) -> list[Datum]:
@@ -334,7 +357,7 @@ def skipping_access(constraints: ConstraintReader, access: KeyAccess) -> KeyAcce
 
 def _access(constraints: ConstraintReader, conjuncts: Sequence[Conjunct], depth: int, skipped: int | None = None) -> KeyAccess:
     """Return the best of the access by all constraints, and those by the branches of one OR."""
-    best = plain = _box(constraints.table, conjuncts, skipped)
+    best = plain = _box(constraints, conjuncts, skipped)
     if plain.is_point or depth >= _DEPTH_MAX:
         return plain
     for node, constraint in conjuncts:
@@ -385,9 +408,9 @@ def _count(values: Sequence[Value]) -> int:
     return len(values) + (SPANS_MAX // 2 if Items in map(type, values) else 0)
 
 
-def _box(table: TableDescriptor, conjuncts: Sequence[Conjunct], skipped: int | None = None) -> KeyAccess:
+def _box(constraints: ConstraintReader, conjuncts: Sequence[Conjunct], skipped: int | None = None) -> KeyAccess:
     """Return the access that pins the first columns of the key, and bounds the next."""
-    used: set[int] = set()
+    table, used = constraints.table, set[int]()
     equal: list[tuple[Value, ...]] = []
     bounds: list[Constraint] = []
     combinations = 1
@@ -432,4 +455,5 @@ def _box(table: TableDescriptor, conjuncts: Sequence[Conjunct], skipped: int | N
         residual=tuple(residual),
         bounding=tuple(others),
         skipped=skipped,
+        columns=constraints.columns,
     )

@@ -32,6 +32,7 @@ from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
     Adaptive,
     Aggregate,
+    Arguments,
     DuckdbQuery,
     DuckdbStep,
     Estimate,
@@ -42,6 +43,7 @@ from dsdb.sql.plan.operators import (
     NestedLoop,
     Operator,
     PartitionScan,
+    Project,
     ProjectSet,
     RecursiveUnion,
     Scan,
@@ -255,7 +257,7 @@ def _may_begin_empty(plan: Operator) -> bool:
         if not isinstance(plan, Unary):
             return False
         plan = plan.inner if isinstance(plan, HashJoin) and not plan.builds_late else plan.source
-    while isinstance(plan, Unary) and not isinstance(plan, Aggregate):
+    while isinstance(plan, Unary) and not isinstance(plan, Aggregate | Filter):
         plan = plan.source
     return not isinstance(plan, Aggregate | Values)
 
@@ -356,7 +358,6 @@ def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer
         return runs * operator.in_duckdb.pairs
     source = operator.source if isinstance(operator, Unary) else None
     each_row, pairs = runs if source is None else runs * source.estimate.rows, 0.0
-    inner = operator.inner if isinstance(operator, NestedLoop) else None
     if (isinstance(operator, NestedLoop) and not operator.arguments.columns) or (isinstance(operator, HashJoin) and not operator.keys):
         # DuckDB makes all rows of a cross join, also if a LIMIT takes few.
         pairs += each_row * operator.inner.estimate.rows
@@ -364,10 +365,26 @@ def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer
         if isinstance(part, Subplan) and part.is_constant:
             pairs += _pairs(part.plan, 1.0, scope, as_of)
         elif isinstance(part, Subplan):
-            pairs += _pairs(part.plan, each_row, scope, as_of, outer or source)
+            pairs += _pairs(part.plan, _distinct_runs(part.arguments, each_row, scope), scope, as_of, outer or source)
+        elif isinstance(operator, NestedLoop) and part is operator.inner:
+            is_sub_query = operator.kind.only_filters or _is_limited(part)
+            inner_runs = _distinct_runs(operator.arguments, each_row, scope) if is_sub_query else each_row
+            pairs += _pairs(part, inner_runs, scope, as_of, outer or source)
         else:
-            pairs += _pairs(part, each_row, scope, as_of, outer or source) if part is inner else _pairs(part, runs, scope, as_of, outer)
+            pairs += _pairs(part, runs, scope, as_of, outer)
     return pairs
+
+
+def _distinct_runs(arguments: Arguments, runs: float, scope: Scope) -> float:
+    """Return how many of some runs of a sub-query have different arguments.  DuckDB computes it once for equal ones."""
+    counts = [scope.planning.distinct(name) or runs for name in arguments.columns]
+    return min(runs, math.prod(counts)) if counts else runs
+
+
+def _is_limited(plan: Operator) -> bool:
+    while isinstance(plan, Project | Filter):
+        plan = plan.source
+    return isinstance(plan, Limit)
 
 
 def _finds_neighbours(scan: Scan) -> bool:

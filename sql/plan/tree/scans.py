@@ -210,11 +210,14 @@ class _TableReads:
 
     def _by_keys(self, access: KeyAccess) -> Scan:
         """Return the scan of whole keys.  It rests on statistics only if it filters the rows of a join or of a long list."""
-        is_inner = any(map(is_correlated, access.taken))
+        is_inner = any(map(is_correlated, [*access.taken, *access.residual]))
         is_estimated = access.residual and (is_inner or math.prod(map(len, access.equal)) > FEW_SPANS)
         selectivity = self._selectivity if is_estimated else self._scope.planning.selectivity(self._source, is_blind=True)
         path = self._path(access, None, selectivity)
         rows = path.read * selectivity.share(access.residual)
+        if is_inner and access.residual:
+            # A join's further columns depend on the key, which only the share of all conditions together allows for.
+            rows = max(rows, min(path.read, selectivity.rows * selectivity.share([*access.taken, *access.residual])))
         if self._scope.planning.options.expects_common_values:
             # The row that most outer rows refer to may be among those that pass.
             rows = max([rows, *map(self._scope.planning.common_share, outer_columns(access.taken))])

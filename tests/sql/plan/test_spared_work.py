@@ -324,3 +324,44 @@ def test_an_exists_finds_equal_keys_with_other_spellings(database):
     days = "(SELECT id, id * interval '1 day' AS span FROM visits WHERE id < 3000 OFFSET 0)"
     query = f"SELECT id FROM {days} v WHERE id = 1 OR EXISTS (SELECT FROM {months} m WHERE m.span = v.span) ORDER BY id"
     assert answer(database, query, "rows") == [(1,), (2700,)]
+
+
+@pytest.mark.parametrize(
+    ("condition", "sites"),
+    [
+        ("site IN (2, 200, NULL, 250)", [2]),
+        ("site = ANY (ARRAY[2, 200, 250])", [2]),
+        ("site > 3", [4]),
+        ("site NOT IN (0, 1, 3)", [2, 4]),
+        ("site NOT IN (0, NULL)", []),
+        ("(site < 1 OR site = 4)", [0, 4]),
+    ],
+)
+@pytest.mark.parametrize("rows", ["(SELECT count(seconds) FROM visits WHERE {}) > 0", "EXISTS (SELECT FROM visits WHERE {} OFFSET 0)"])
+def test_a_condition_on_a_looked_up_key_is_tested_before_the_lookup(database, rows, condition, sites):
+    query = f"SELECT id FROM sites s WHERE id < 5 AND {rows.format(f'site = s.id AND {condition}')} ORDER BY id"
+    assert answer(database, query, "rows") == [(each,) for each in sites]
+    assert visits_read(database, query, "rows") < 100 * (len(sites) + 1)
+
+
+def test_a_join_by_a_key_and_a_further_column_keeps_its_rows(database):
+    assert estimate(database, "SELECT a.id FROM visits a JOIN visits b ON b.id = a.id AND b.code = a.code") > ROWS / 2
+    query = "SELECT id FROM visits WHERE (id, seconds) IN (SELECT id, seconds FROM visits WHERE size > 1) ORDER BY code LIMIT 1"
+    assert visits_read(database, query) < 100
+
+
+def test_a_join_with_some_listed_rows_finds_only_their_partners(database):
+    rows = "visits v JOIN sites s ON s.id = v.site JOIN visits w ON w.site = s.id WHERE w.id IN (7, 8)"
+    shown = plan(database, f"SELECT v.code, count(*) FROM {rows} GROUP BY v.code ORDER BY v.code LIMIT 1", "rows")
+    assert max(map(int, re.findall(r"rows=(\d+)", shown))) < 500, shown
+
+
+def test_a_list_that_a_filter_empties_spares_the_other_side(database):
+    ranked = "SELECT id, row_number() OVER (PARTITION BY seconds ORDER BY code) AS n FROM visits"
+    query = f"SELECT id FROM ({ranked}) v JOIN (VALUES (4), (7)) l (n) ON l.n = v.n WHERE l.n IN (2, 3)"
+    assert visits_read(database, query) == 0
+
+
+def test_the_budget_counts_a_sub_query_once_for_equal_arguments(database):
+    query = "SELECT id FROM visits v WHERE size > 0 AND site IN (SELECT site FROM visits) ORDER BY code LIMIT 1"
+    assert budget(database, query) < 10_000
