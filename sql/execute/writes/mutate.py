@@ -116,7 +116,7 @@ class _Mutation:
             self._conflict = OnConflict(mutate, compiled, insert) if compiled.leaves is None else RoutedConflict(compiled.leaves, insert)
         parts: list[WriteSteps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
         parts += [] if self._conflict is None else [self._conflict]
-        self._has_columns = bool(given) and not (write.returns_versions or is_in_memory(mutate)) and all(part.has_columns for part in parts)
+        self._has_columns = bool(given) and not write.returns_versions and all(part.has_columns for part in parts)
         self._is_row_by_row = write.is_ordered or any(part.is_row_by_row for part in parts)
         outputs = [mutate.scalars[number] for number in write.row_outputs]
         self._row_outputs = projecting(outputs, mutate.columns[: -len(outputs)], compile_) if outputs else None
