@@ -15,7 +15,7 @@ import pyarrow as pa
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.search.conversion import define_with_default, plainto_tsquery, to_tsvector
-from dsdb.sql.types.search.documents import Place, lexemes_of, places_of, quoted_lexeme
+from dsdb.sql.types.search.documents import Place, lexemes_of, places_of, quoted_lexeme, written_places
 from dsdb.sql.types.search.queries import AND, OR, PHRASE, Not, Query, Term
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of
 
@@ -91,6 +91,13 @@ def _entry_pattern(lexeme: str, is_prefix: bool) -> re.Pattern[str] | None:
     rest = "(?:[^']|''|(?!))*+" if is_prefix else ""
     # The test of the preceding character comes second, so that the search can skip to the literal.
     return re.compile(rf"'{re.escape(lexeme)}(?<![^ ].{{{len(lexeme) + 1}}}){rest}'(?!'):?(\S*)", re.DOTALL)
+
+
+def entry_finder(term: Term) -> Callable[[str], list[str]]:
+    """Return the function that does the same as `entries_of`, but leaves the places as they are written."""
+    if (pattern := _entry_pattern(term.lexeme, term.is_prefix)) is not None:
+        return pattern.findall
+    return lambda document: [places for lexeme, places in written_places(document) if names(term, lexeme)]
 
 
 def entries_of(term: Term, document: str) -> list[list[Place]]:

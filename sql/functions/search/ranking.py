@@ -14,8 +14,8 @@ from itertools import product
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.search.matching import entries_of, names, satisfies
-from dsdb.sql.types.search.documents import POSITION_MAX, Place, lexemes_of
+from dsdb.sql.functions.search.matching import entry_finder, names, satisfies
+from dsdb.sql.types.search.documents import POSITION_MAX, WEIGHTS, Place, lexemes_of, places_of
 from dsdb.sql.types.search.queries import OR, Chain, Query, Term, terms_of
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of
 from dsdb.storage.arrays import Array, lengths_of
@@ -38,6 +38,8 @@ _SQUARES_SUM = 1.64493406685
 """The limit of 1 + 1/4 + 1/9 + …"""
 _UNKNOWN_PLACES = [(POSITION_MAX, 0)]
 """Stands for the places of a lexeme that has none."""
+_CACHED_RANKS_MAX, _CACHED_CHARS_MAX = 1_024, 64
+_WITHOUT_DIGITS = str.maketrans("", "", "0123456789")
 _BY_LOG_LENGTH, _BY_LENGTH, _BY_DISTANCE, _BY_LEXEMES, _BY_LOG_LEXEMES, _BY_ITSELF = 1, 2, 4, 8, 16, 32
 """The bits of the argument `normalization`: what the rank is divided by."""
 
@@ -52,7 +54,7 @@ def _checked_weights(weights: Array) -> Sequence[float]:
         raise NullNotAllowedError("array of weight must not contain nulls")
     if any(weight > 1 for weight in given[:4]):
         raise InvalidParameterError("weight out of range")
-    return [weight if weight >= 0 else default for weight, default in zip(given, _DEFAULT_WEIGHTS)]
+    return tuple([weight if weight >= 0 else default for weight, default in zip(given, _DEFAULT_WEIGHTS)])
 
 
 def _divisors(document: str, method: int, log_base: float) -> Iterator[float]:
@@ -78,26 +80,45 @@ def _distinct_terms(value: str) -> list[Term]:
 def _rank(weights: Sequence[float], document: str, value: str, method: int = 0) -> float:
     if not document or not value:
         return 0.0
-    query = query_of(value)
-    found = [[places or _UNKNOWN_PLACES for places in entries_of(term, document)] for term in _distinct_terms(value)]
-    needs_all = isinstance(query, Chain) and query.operator != OR and len(found) > 1
-    rank = _by_nearness(weights, found) if needs_all else _by_number(weights, found)
+    needs_all, finders = _finders(value)
+    if needs_all:
+        rank = _by_nearness(weights, [[places_of(text) or _UNKNOWN_PLACES for text in find(document)] for find in finders])
+    else:
+        found = [text for find in finders for text in find(document)]
+        letters = " ".join(found).translate(_WITHOUT_DIGITS)
+        by_number = _cached_by_number if len(letters) <= _CACHED_CHARS_MAX else _by_number
+        rank = by_number(weights, letters, len(finders)) if found else 0.0
+    if not method:
+        return rank
     for divisor in _divisors(document, method, 2):
         rank = _real(rank / divisor)
     return _real(rank / _real(rank + 1)) if method & _BY_ITSELF else rank
 
 
-def _by_number(weights: Sequence[float], found: Sequence[Sequence[Sequence[Place]]]) -> float:
-    """Return the mean over the terms.  The nth place of a lexeme counts 1/n² of its weight, and the heaviest counts in full."""
+@lru_cache(CACHED_QUERIES_MAX)
+def _finders(value: str) -> tuple[bool, list[Callable[[str], list[str]]]]:
+    """Tell whether a query is ranked by nearness, and return the `entry_finder` of each of its terms."""
+    query, finders = query_of(value), list(map(entry_finder, _distinct_terms(value)))
+    return isinstance(query, Chain) and query.operator != OR and len(finders) > 1, finders
+
+
+def _by_number(weights: Sequence[float], letters: str, terms: int) -> float:
+    """Return the mean over the terms.  The nth place of a lexeme counts 1/n² of its weight, and the heaviest counts in full.
+
+    letters: the places of the found lexemes without their positions, such as "A,, B".  Many documents have the same.
+    """
     rank = 0.0
-    for places in [places for entries in found for places in entries]:
-        values = [weights[weight] for _, weight in places]
+    for places in letters.split(" "):
+        values = [weights[WEIGHTS.index(letter or "D")] for letter in places.split(",")]
         total, heaviest = 0.0, max(values)
         for number, value in enumerate(values, start=1):
             total = _real(total + _real(value / number**2))
         counted = _real(heaviest / (values.index(heaviest) + 1) ** 2)
         rank = _real(rank + _real(_real(heaviest + total) - counted) / _SQUARES_SUM)
-    return _real(rank / len(found))
+    return _real(rank / terms)
+
+
+_cached_by_number = lru_cache(_CACHED_RANKS_MAX)(_by_number)
 
 
 def _by_nearness(weights: Sequence[float], found: Sequence[Sequence[Sequence[Place]]]) -> float:

@@ -59,9 +59,16 @@ def lexemes_of(document: str) -> Lexemes:
     return {_unquoted(lexeme): places_of(places) for lexeme, places in _CANONICAL_ENTRY.findall(document)}
 
 
+def written_places(document: str) -> list[tuple[str, str]]:
+    """Return the same with the text of their places."""
+    return [(_unquoted(lexeme), places) for lexeme, places in _CANONICAL_ENTRY.findall(document)]
+
+
 def words_of(document: str) -> list[str]:
     """Return the same without their places."""
-    return [_unquoted(lexeme) for lexeme, _ in _CANONICAL_ENTRY.findall(document)]
+    if "''" in document or "\\" in document:
+        return [lexeme for lexeme, _ in written_places(document)]
+    return document.split("'")[1::2]
 
 
 def _unquoted(lexeme: str) -> str:
