@@ -59,7 +59,7 @@ def writers_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
 
 def commits_in_one_range_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
     """Commits in one range ignore block intents."""
-    _hide_block_intents(patch, commits.Part.look_up)
+    _hide_block_intents(patch, commits.Part.begin_lookup)
 
 
 def _hide_block_intents(patch: pytest.MonkeyPatch, *callers: Callable[..., Any]) -> None:

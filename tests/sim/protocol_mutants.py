@@ -93,6 +93,17 @@ def newer_versions_do_not_bump_prewrites(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(CachedRows, "key_states", older)
 
 
+def writes_skip_lookups_below_the_newest_version(patch: pytest.MonkeyPatch) -> None:
+    """A write takes its timestamp to lie above all versions of the range (rule 69)."""
+    in_doubt = Replica.keys_in_doubt
+    patch.setattr(Replica, "keys_in_doubt", lambda self, keys, ts, conditional: in_doubt(self, keys, MAX_TIMESTAMP, conditional))
+
+
+def writes_skip_lookups_of_intents(patch: pytest.MonkeyPatch) -> None:
+    """A write takes the range to have no intents (rule 69)."""
+    patch.setattr(OpenIntents, "all_keys", ())
+
+
 def short_chunks_end_the_search_for_intents(patch: pytest.MonkeyPatch) -> None:
     """The clean-up of a large transaction takes a chunk of a few wide rows for the end of its span."""
     intents_of = mvcc.intents_of
@@ -207,6 +218,8 @@ MUTANTS = (
     Mutant(earlier_lives_are_heard, ("ghost",), ("lists", "bank")),
     Mutant(removed_records_leave_no_tombstone, ("asleep",)),
     Mutant(newer_versions_do_not_bump_prewrites, ("echo",)),
+    Mutant(writes_skip_lookups_below_the_newest_version, ("echo",)),
+    Mutant(writes_skip_lookups_of_intents, ("delays",), ("lists", "bank")),
     Mutant(earlier_flushes_replace_later_ones, ("echo",)),
     Mutant(short_chunks_end_the_search_for_intents, ("wide",), ("lists", "bank"), seconds=12.0),
     Mutant(nothing_is_noted_where_nothing_was_resolved, ("echo",)),

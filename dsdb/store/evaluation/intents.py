@@ -14,7 +14,7 @@ Invariants:
 
 import enum
 from collections.abc import Callable, Sequence
-from itertools import compress, pairwise
+from itertools import compress, pairwise, repeat
 
 import msgspec
 
@@ -67,6 +67,8 @@ SLICE_KEYS = 512
 SILENT_SHARE, SILENCE_S_MAX = 0.25, 60.0
 """The janitor lets the gateway of a flushed transaction be silent for this share of its age, up to that time."""
 
+_UNCHANGED = KeyState(MIN_TIMESTAMP, False, None)
+"""Stands for the state of a key that needs no lookup."""
 _RECORD_LATCH = b"\xff\xff\xff"
 """Lies above every key."""
 RECORD_LATCHES = Span(_RECORD_LATCH, b"\xff" * 32)
@@ -137,8 +139,11 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     in_blocks = own_rows(replica, meta.attempt, keys) if blocks else {}
     lows = [writes.read_ts or MIN_TIMESTAMP] * len(keys) if writes.is_checked else writes.lows
     since = min([before(ts), *[low for low in lows if low is not None]]) if lows else before(ts)
-    states = replica.rows.key_states(keys, since, set(compress(keys, writes.absent)))
-    for at, (key, value, stored) in enumerate(zip(keys, writes.values, states)):
+    absent = set(compress(keys, writes.absent))
+    checked = [key for key, low in zip(keys, lows) if low is not None] if since < replica.machine.newest_ts else ()
+    asked = replica.keys_in_doubt(keys, ts, absent.union(checked))
+    states = dict(zip(asked, replica.rows.key_states(asked, since, absent))) if asked else {}
+    for at, (key, value, stored) in enumerate(zip(keys, writes.values, map(states.get, keys, repeat(_UNCHANGED)))):
         current = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
         intent = in_blocks[key].intent if key in in_blocks else current.intent
         if intent is not None:

@@ -16,7 +16,7 @@ Not here: the checks of a request (`evaluation/evaluate`); when the effects of t
 import contextlib
 import logging
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from enum import Enum
 from functools import cached_property
 from itertools import islice
@@ -366,6 +366,7 @@ class Replica(Leaseholder):
         if term != self.lease_term or term != self.raft.term:
             return
         self.cache.raise_low(low)
+        self.machine.newest_ts = max(self.machine.newest_ts, low)
         if self.range_id != SYSTEM_RANGE:
             # `low` was issued after the lease began, so it lies above every timestamp that earlier leaseholders closed.
             self.closed_here = max(self.closed_here, low)
@@ -374,6 +375,16 @@ class Replica(Leaseholder):
         waiters, self._low_waiters = self._low_waiters, ()
         for waiter in waiters:
             waiter.settle(None)
+
+    def keys_in_doubt(self, keys: Sequence[bytes], ts: Timestamp, conditional: Set[bytes]) -> Sequence[bytes]:
+        """Return the keys (ascending) that a write at `ts` must look up.  The others have no single intent, and only older versions.
+
+        conditional: the keys whose older versions matter too, and any others.  The lease must have its low water (rule 69).
+        """
+        machine = self.machine
+        if machine.newest_ts >= ts or (held := machine.intents.all_keys) is None:
+            return keys
+        return [key for key in keys if key in conditional or key in held]
 
     async def wait_low_water(self) -> None:
         """Wait until writes may be evaluated.  Raises KvError when the lease is lost or it takes too long."""

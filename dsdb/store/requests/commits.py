@@ -13,9 +13,10 @@ Not here: the gateway's side (`dsdb.txn.commit`).
 """
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from contextlib import closing
 from functools import partial
+from operator import itemgetter
 from typing import ClassVar
 
 import msgspec
@@ -35,7 +36,6 @@ from dsdb.kv.requests import (
     OutcomeReply,
     RefuseRequest,
     Reply,
-    Write,
     key_of,
     value_of,
 )
@@ -43,7 +43,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import COUNTER_BITS, MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, before, from_milliseconds
+from dsdb.storage.timestamp import COUNTER_BITS, MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, after, before, from_milliseconds
 from dsdb.store.concurrency.lock_table import LockClaim
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import validation
@@ -63,6 +63,8 @@ SLICE_KEYS = 128
 READ_TS_AGE_MAX = from_milliseconds(100)
 """A commit at an older read timestamp would make its rows seem older than they are."""
 
+_first = itemgetter(0)
+
 
 class Part(msgspec.Struct, eq=False):
     """The share of one range in a commit."""
@@ -74,18 +76,31 @@ class Part(msgspec.Struct, eq=False):
     values: tuple[bytes | None, ...] = ()
     """Of its writes, as they are proposed."""
     newest: dict[bytes, Timestamp] = {}
-    """The timestamp of each key's newest version, as `look_up` has found it."""
+    """The timestamp of each key's newest version, as far as it matters."""
     existing: bytes | None = None
-    """The first key that it has found to exist, and that must be absent."""
+    """The first key that `look_up` has found to exist, and that must be absent."""
+    floor: Timestamp = MIN_TIMESTAMP
+    """The lookup may have missed versions up to here, so the commit must lie above it."""
 
-    def look_up(self, keys: Sequence[bytes], writes: Sequence[Write], since: Timestamp, *, is_atomic: bool) -> None:
-        """Look up some written keys.  Versions at or below `since` may be missed.  Raises IntentConflict.
+    def begin_lookup(self, ts: Timestamp) -> tuple[Sequence[bytes], Timestamp, Set[bytes]]:
+        """Return the arguments of `look_up` for a commit at or above `ts`.  Raises IntentConflict for block intents."""
+        replica, asked, machine = self.replica, self.asked, self.replica.machine
+        self.existing, self.floor, self.newest = None, before(ts), dict.fromkeys(self.keys, MIN_TIMESTAMP)
+        since, absent = min([self.floor, *[low for _, low in asked.unchanged]]), {each.key for each in asked.writes if each.must_be_absent}
+        if machine.provisional.blocks and (met := machine.provisional.foreign_at(self.keys, None)):
+            raise IntentConflict(met, since, is_write=True)
+        if len(absent) == len(self.keys):
+            return self.keys, since, absent
+        conditional = absent.union(map(_first, asked.unchanged)) if since < machine.newest_ts else absent
+        return replica.keys_in_doubt(self.keys, ts, conditional), since, absent
+
+    def look_up(self, keys: Sequence[bytes], since: Timestamp, absent: Set[bytes], *, is_atomic: bool) -> None:
+        """Look up some written keys.  Versions at or below `since` may be missed, unless the key must be absent.  Raises IntentConflict.
 
         is_atomic: the proposal follows without a pause.  Only then may it count on a queued step to resolve an intent (rule 52).
         """
-        replica, newest, absent = self.replica, self.newest, {write.key for write in writes if write.must_be_absent}
-        met = replica.machine.provisional.foreign_at(keys, None)
-        for key, stored in zip(keys, replica.rows.key_states(keys, since, absent)):
+        replica, newest, met = self.replica, self.newest, []
+        for key, stored in zip(keys, replica.rows.key_states(keys, since, absent) if keys else ()):
             state = stored
             if stored.intent is not None:
                 if not is_atomic or (resolved := replica.state_after_cleanup(key, stored.intent)) is None:
@@ -189,9 +204,9 @@ class Commit(Operation[Reply]):
         for part in self._written:
             self.replica = replica = part.replica
             if len(part.keys) <= NODE_COMMIT_ITEMS_MAX:  # `RangeCommit` has looked up a larger part
-                part.existing, since = None, min([before(ts), *[low for _, low in part.asked.unchanged]])
-                part.look_up(part.keys, part.asked.writes, since, is_atomic=True)
-            bound = max(replica.cache.bound(part.keys, ts, self._meta.attempt), replica.machine.state.threshold, *part.newest.values())
+                part.look_up(*part.begin_lookup(ts), is_atomic=True)
+            cached = replica.cache.bound(part.keys, ts, self._meta.attempt)
+            bound = max(cached, replica.machine.state.threshold, part.floor, *part.newest.values())
             if bound >= ts:
                 return bound
         return MIN_TIMESTAMP
@@ -380,9 +395,11 @@ class RangeCommit(Commit, kw_only=True):
     async def _look_up_writes(self) -> None:
         part = self._parts[0]
         if len(part.keys) > NODE_COMMIT_ITEMS_MAX:
-            part.existing = None
-            for at in range(0, len(part.keys), SLICE_KEYS):
-                part.look_up(part.keys[at : at + SLICE_KEYS], part.asked.writes[at : at + SLICE_KEYS], MIN_TIMESTAMP, is_atomic=False)
+            # A fresh timestamp will lie above all versions so far.
+            keys, since, absent = part.begin_lookup(self._commit_ts or after(self.replica.machine.newest_ts))
+            await self._pause()
+            for at in range(0, len(keys), SLICE_KEYS):
+                part.look_up(keys[at : at + SLICE_KEYS], since, absent, is_atomic=False)
                 await self._pause()
 
     async def _search_reads(self) -> None:

@@ -14,7 +14,7 @@ Sans-I/O.
 """
 
 import heapq
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import NamedTuple
 
 from dsdb.storage.keys import Span
@@ -63,6 +63,11 @@ class OpenIntents:
     def count(self) -> int:
         """The number of intents, or UNKNOWN.  Those that may be unlisted count as one."""
         return len(self._at) + (self.unlisted is not None) if self.is_complete else UNKNOWN
+
+    @property
+    def all_keys(self) -> Container[bytes] | None:
+        """The keys of all intents; None unless all are listed."""
+        return self._at if self.is_complete and self.unlisted is None else None
 
     def add(self, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[Intent] = ()) -> None:
         """Add the intents of one command, which replace earlier ones on the same keys."""

@@ -136,6 +136,8 @@ class StateMachine:
         self.outcomes: dict[AttemptId, Outcome] = read_outcomes(engine, keys)
         self.writes = 0
         """Writes since the replica was loaded.  Each may have turned an older version into garbage."""
+        self.newest_ts = MIN_TIMESTAMP
+        """No version that it has written is newer.  A lease raises this to its low water, which covers all other versions (rule 69)."""
         self.has_orphans = False
         """A consistency check has found orphaned large values, and garbage collection has yet to hear of it."""
         self.records: dict[AttemptId, TxnRecord] = read_records(engine, keys.records)
@@ -440,6 +442,8 @@ class StateMachine:
         mvcc.put_many(batch, keys[done:], ts, command.values[done:])
         self._record(batch, command.attempt, Outcome(command.first_ts, ts))
         self.writes += len(keys)
+        if ts > self.newest_ts:
+            self.newest_ts = ts
         return CommitReply(ts), _version_bytes(keys, command.values)
 
     def _apply_refuse(self, batch: WriteBatch, command: RefuseCommand) -> Result:
@@ -596,6 +600,7 @@ class StateMachine:
                     # Rows that were rolled back leave their large values to garbage collection.
                     self.writes += block.entry().rows
                 size += self.provisional.end(batch, block, item.commit_ts)
+                self.newest_ts = max(self.newest_ts, item.commit_ts or MIN_TIMESTAMP)
                 if item.commit_ts is not None and not block.is_exclusive:
                     self.voided_spans.append((block.span, item.commit_ts))
         return size
@@ -605,6 +610,8 @@ class StateMachine:
         keys: list[bytes] = []
         for item in items:
             keys += item.keys
+            if item.commit_ts is not None and item.commit_ts > self.newest_ts:
+                self.newest_ts = item.commit_ts
         if not keys:
             return 0
         known: Mapping[bytes, mvcc.Intent | None] = self.intents.kept
