@@ -61,6 +61,11 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
     bounds: bytes
     sample: bytes = b""
 
+    @property
+    def is_only_size(self) -> bool:
+        """Whether they come from `of_size`."""
+        return not self.made_us and not self.columns
+
     def column(self, column_id: int) -> ColumnStatistics | None:
         """Return a column's statistics; None if the column is newer than they are."""
         return self._by_id.get(column_id)
@@ -147,6 +152,11 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
     @cached_property
     def _common(self) -> dict[int, list[tuple[Datum, float]]]:
         return {}
+
+
+def of_size(table_id: int, index_id: int, rows: int) -> TableStatistics:
+    """Return statistics that no survey has made, and that tell nothing of the columns."""
+    return TableStatistics(table_id, index_id, rows, 0, (), b"")
 
 
 def has_histogram(type_: SqlType) -> bool:

@@ -35,6 +35,7 @@ from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
 from dsdb.sql.functions.sessions.object_functions import FETCHING_FUNCTIONS
 from dsdb.sql.plan.access.spans import key_access
 from dsdb.sql.plan.assumptions import Assumptions
+from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT
 from dsdb.sql.plan.operators import Adaptive, DuckdbQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
@@ -54,7 +55,7 @@ from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.statistics.source import GrowthWatch
-from dsdb.sql.statistics.table import TableStatistics
+from dsdb.sql.statistics.table import TableStatistics, of_size
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 from dsdb.timeline import Purpose, spending
@@ -67,8 +68,8 @@ LIMITED_ROWS_MAX = 2
 TREES_MAX = 12
 """Trees of a query for different values of its parameters.  The least recently used one is evicted."""
 
-_TreeKey: TypeAlias = tuple[tuple[str, bool], bool, bool, bool]
-"""What the `Options` of a tree take from the settings, whether it may use indexes, reads the past, and has large parameters."""
+_TreeKey: TypeAlias = tuple[tuple[str, bool], bool, bool, bool, tuple[TableStatistics, ...]]
+"""What the `Options` of a tree take from the settings; whether it may use indexes, reads the past, and has large parameters; `_sizes`."""
 
 
 def awaited_tables(query: WholeQuery, growth: GrowthWatch) -> list[int]:
@@ -77,18 +78,31 @@ def awaited_tables(query: WholeQuery, growth: GrowthWatch) -> list[int]:
     return [source.table.table_id for source in loaded if not key_access(source.table, source.filters, source.positions).is_point]
 
 
-def _tree_key(execution: Execution) -> _TreeKey:
+def _tree_key(query: WholeQuery, execution: Execution) -> _TreeKey:
     session = execution.session
     # A statement outside a block reads after it has got its catalogue, unless it reads the past.
     uses_indexes = not (execution.is_in_txn_block or session.reads_past) or execution.may_use_indexes()
-    return session.settings.of_trees, uses_indexes, session.reads_past, is_statement_heavy()
+    sizes = _sizes(query, execution) if session.added_rows.large else ()
+    return session.settings.of_trees, uses_indexes, session.reads_past, is_statement_heavy(), sizes
+
+
+def _sizes(query: WholeQuery, execution: Execution) -> tuple[TableStatistics, ...]:
+    """Return the sizes of the tables that the session has filled, and of which a survey has seen few rows or none, if any is large."""
+    added, tables, found = execution.session.added_rows, [source.table for source in query.sources if source.is_stored], []
+    for table in tables if any(table.table_id in added.large for table in tables) else ():
+        rows, known = added.rounded_rows(table), execution.services.statistics.peek(table)
+        if rows is not None and (known is None or known.rows < ROWS_DEFAULT):
+            found.append(of_size(table.table_id, table.rows_id, rows))
+    return tuple(found)
 
 
 class CompiledTree:
     """The operators of a query, ready to run.  Its root is DuckDB's, or the row executor's, or tries the one before the other."""
 
     def __init__(self, query: WholeQuery, options: Options) -> None:
-        self.root, self.statistics, self.assumptions, self.names = plan_tree(query, options)
+        self.root, statistics, self.assumptions, self.names = plan_tree(query, options)
+        self.statistics = [(table, known) for table, known in statistics if known is None or not known.is_only_size]
+        """Those that it was planned with.  Mere sizes are a part of its key instead."""
         self.checked_in = -1
         """The number of the node's epoch in which its statistics were last found to be the present ones."""
         root = without_nextval(self.root)
@@ -163,7 +177,7 @@ class QueryPlan:
             await growth.wait_surveyed(awaited_tables(self.query, growth))
         if (tree := self._known_tree(execution)) is not None:
             return tree
-        key, make = _tree_key(execution), partial(CompiledTree, self.query, self._options(execution))
+        key, make = _tree_key(self.query, execution), partial(CompiledTree, self.query, self._options(execution))
 
         def keep(made: CompiledTree) -> CompiledTree:
             self._trees[key] = [made, *self._trees.get(key, ())][:TREES_MAX]
@@ -180,8 +194,9 @@ class QueryPlan:
 
     def _options(self, execution: Execution, *, hides_values: bool = False) -> Options:
         statistics_of = execution.services.statistics.of
-        (executor, may_approximate), uses_indexes, reads_past, is_heavy = _tree_key(execution)
+        (executor, may_approximate), uses_indexes, reads_past, is_heavy, sizes = _tree_key(self.query, execution)
         known = {each.table.table_id: statistics_of(each.table) for each in self.query.sources if each.is_stored and each.tree is None}
+        known |= {each.table_id: each for each in sizes}
         peek = execution.services.statistics.peek
 
         def of_table(table: TableDescriptor) -> TableStatistics | None:
@@ -194,7 +209,7 @@ class QueryPlan:
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
         """Return the operators of an earlier run with similar values, unless statistics have changed since."""
-        services, trees = execution.services, self._trees.get(_tree_key(execution)) or []
+        services, trees = execution.services, self._trees.get(_tree_key(self.query, execution)) or []
         if services.growth.awaited and awaited_tables(self.query, services.growth):
             return None
         for tree in trees:
@@ -313,7 +328,7 @@ class QueryPlan:
         """Open the query, if it has effects that can wait until their rows are fetched."""
         if not self.has_effects:
             return None
-        tree, key = await self.tree(execution), (_tree_key(execution), execution.is_weak)
+        tree, key = await self.tree(execution), (_tree_key(self.query, execution), execution.is_weak)
         known = self._cut_plans.get(key)
         if known is None or known[0] is not tree or not known[1].hold_for(execution.parameters):
             # A serializable transaction that waited for a row after it has read others would have a conflict.  So it locks all at once.

@@ -113,6 +113,8 @@ class Selectivity:
         self._statistics, self._assumptions, self._distinct_of = statistics, assumptions, distinct_of
         self.rows = float(ROWS_DEFAULT if statistics is None else max(statistics.rows, 1))
         """Of the table."""
+        # If only the size is known, a value keeps its few rows.  An index then gets its trial, which ends soon if they are many.
+        self._equal_share = EQUAL_SHARE * (min(ROWS_DEFAULT / self.rows, 1) if statistics is not None and statistics.is_only_size else 1)
         self.expects_common_values = False
         """Whether an outer row is taken to give a column's most common value."""
         self._tests: dict[int, _Tested] = {}
@@ -259,7 +261,7 @@ class Selectivity:
                 sum(self._of_unknown(first, value) for value in first.values[:_PARTS_MAX]) * max(len(first.values) / _PARTS_MAX, 1), 1
             )
         counted = self._counted(group[0]) if len(group) == 1 else None
-        return counted or (EQUAL_SHARE if has_lower and has_upper else OTHER_SHARE)
+        return counted or (self._equal_share if has_lower and has_upper else OTHER_SHARE)
 
     def _measured(self, measure: Measure[float], *, is_varying: bool) -> float | None:
         """Return a share for this run, at least half a row.  Assume that later runs have about as many rows."""
@@ -278,10 +280,10 @@ class Selectivity:
         if value is NULL_VALUE:
             return null_share
         if isinstance(value, Items):
-            return self._items(value) * (EQUAL_SHARE if distinct is None else 1 / distinct)
+            return self._items(value) * (self._equal_share if distinct is None else 1 / distinct)
         # In a join, the fewer values of one side are taken to be among those of the other.
         outer = _outer_column(constraint.operands[0]) if len(constraint.operands) == 1 else None
-        mean = EQUAL_SHARE if distinct is None else (1 - null_share) / max(distinct, (outer and self._distinct_of(outer)) or 1.0)
+        mean = self._equal_share if distinct is None else (1 - null_share) / max(distinct, (outer and self._distinct_of(outer)) or 1.0)
         if self.expects_common_values and outer and self._statistics is not None:
             return max(mean, common_share(self._statistics, self._table.columns[constraint.position].column_id))
         return mean

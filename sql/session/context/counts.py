@@ -81,6 +81,8 @@ def count_changes(
     execution.services.statistics.note_changes(table.table_id, rows)
     if rows and table.schema_id != execution.catalog.temporary_schema_id:
         execution.session.added_rows.add(table, rows, inserted - deleted)
+    elif rows:
+        execution.session.added_rows.add_temporary(table, inserted - deleted)
     updated, tentative = rows - inserted - deleted, execution.session.tentative_counts
     for counts in _counts_of(table, execution) if is_shown else ():
         counts.inserted += inserted
