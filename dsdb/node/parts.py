@@ -111,7 +111,8 @@ with deferrable_imports():
     from dsdb.session.scheduled import run_scheduled
     from dsdb.sql.bind.definitions.needed_format import format_of_texts
     from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-    from dsdb.sql.routines.invoke import call_routine, call_together, try_batch
+    from dsdb.sql.routines.batches.query_steps import call_together
+    from dsdb.sql.routines.invoke import call_routine, try_batch
     from dsdb.sql.statements.nested.computed import compile_call
     from dsdb.sql.statements.nested.runner import NestedFrame
     from dsdb.tls.credentials import NodeCredentials

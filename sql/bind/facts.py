@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.trees import Fact, Flag
+from dsdb.sqlglot_copy import exp
 
-VARIABLE = Fact[tuple[int | Scalar, str]]("variable")
-"""For a name that may be a variable: the number of its parameter or its bound value, and the rule for conflicts with columns."""
+VARIABLE = Fact[tuple[int | Scalar | exp.Expr, str]]("variable")
+"""For a name that may be a variable: the number of its parameter or its value, and the rule for conflicts with columns."""
 FIELD_PLACE = Fact[int]("field place")
 """The place of a field that `*` stands for, because another field may have the same name."""
 KEEPS_OIDS = Flag("keeps oids")

@@ -8,13 +8,11 @@ Invariants:
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-import numpy as np
 import trio
 
 from dsdb.sql.catalog.code.routines import INTERNAL_LANGUAGE, RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import StatementTooComplexError, UndefinedObjectError
-from dsdb.sql.execute.operators.call_batches import BusyTable
-from dsdb.sql.execute.operators.call_values import CallValues
+from dsdb.sql.execute.operators.call_batches import Allowed
 from dsdb.sql.routines.batches.batch import Batch, run_batch
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql import body as plpgsql
@@ -106,22 +104,9 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
         nesting.trigger_depth -= is_trigger
 
 
-async def call_together(execution: Execution, call: RoutineCall, rows: Sequence[Sequence[Datum]]) -> Sequence[Sequence[Any]]:
-    """Make calls that are in lockstep as one batch.  For each, return its result alone, or nothing if it must run on its own."""
-    nesting = execution.attempt.nesting
-    if nesting is None or nesting.reader is None or nesting.depth >= DEPTH_MAX:
-        return [()] * len(rows)
-    types = [type_ for argument, type_ in zip(call.routine.arguments, call.types) if argument.is_input]
-    arguments = list(map(CallValues.of_items, types, zip(*rows)))
-    found = await try_batch(execution, [call.routine.name], lambda batch: batch.values_of(call, np.arange(len(rows)), arguments))
-    return [()] * len(rows) if found is None else list(zip(found.items()))
-
-
-def try_batch(
-    execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], busy: BusyTable | None = None
-) -> Awaitable[T | None]:
+def try_batch(execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], allowed: Allowed) -> Awaitable[T | None]:
     """Implement `call_batches.try_batch`."""
-    return run_batch(_compiled, execution, names, work, busy)
+    return run_batch(_compiled, execution, names, work, allowed)
 
 
 def _compiled(execution: Execution, call: RoutineCall, trigger: TriggerEvent | None) -> Body:

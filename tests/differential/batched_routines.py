@@ -33,6 +33,7 @@ TABLES = """
         note varchar(60), data jsonb, twice int GENERATED ALWAYS AS (qty * 2) STORED);
     CREATE INDEX ON items (qty);
     CREATE TABLE log (id serial PRIMARY KEY, op text DEFAULT 'none', item int CHECK (item <> 77), body text);
+    CREATE SEQUENCE tickets;
     CREATE TABLE twin (id int DEFAULT nextval('log_id_seq'), item int);
     CREATE TABLE linked (item int REFERENCES parents ON DELETE CASCADE, body text);
     CREATE TABLE tags (item int PRIMARY KEY, uses int);
@@ -49,7 +50,7 @@ REFILL = f"""
     INSERT INTO items SELECT g, g / 6, nullif(g * 7 % 11, 3), g * 1.25, nullif('n' || g % 5, 'n2'), jsonb_build_object('k', g % 3)
         FROM generate_series(1, {ROWS}) g;
     RESET session_replication_role;
-    SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1)"""
+    SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1), setval('tickets', 1)"""
 _OF_ROW = {"id": "coalesce(NEW.id, OLD.id)", "qty": "NEW.qty", "parent": "coalesce(NEW.parent, OLD.parent)", "note": "OLD.note"}
 _OF_ARGUMENTS = {"id": "a", "qty": "(a * 3 % 7)", "parent": "(a / 6)", "note": "b"}
 _DECLARED = "DECLARE n int := 2; s text; d numeric; r record; p parents%ROWTYPE;"
@@ -111,6 +112,9 @@ class BodyGenerator:
             f"INSERT INTO parted (item, body) VALUES ({{id}}, {text})",
             f"INSERT INTO linked VALUES ({{parent}}, {text})",
             "PERFORM note_it({id})",
+            f"INSERT INTO log (item, body) SELECT {{id}}, {text}",
+            "n := nextval('tickets')",
+            "INSERT INTO linked VALUES (1, nextval('tickets'))",
         ]
         if not self._is_tame:
             choices += [
@@ -132,6 +136,8 @@ class BodyGenerator:
             "SELECT label, id INTO s, n FROM parents WHERE id >= {qty} ORDER BY id",
             "SELECT avg(id) INTO d FROM parents WHERE id <= {parent}",
             "SELECT id, label INTO r FROM parents WHERE id = {parent}; s := r.label",
+            "SELECT count(*) + coalesce(max(total), 0), sum(id) / 3.0 INTO n, d FROM parents WHERE id > {qty} OR label = s",
+            "SELECT min(id) INTO n FROM parents WHERE id >= {parent} HAVING count(*) > n",
             "PERFORM FROM parents WHERE id > {qty}",
             f"RAISE {self._one('NOTICE', 'DEBUG', 'DEBUG')} 'at % with %', {{id}}, {self.text()}",
             "ASSERT {id} > -1",
@@ -198,6 +204,7 @@ def draw_routines(chance: Random) -> list[str]:
 def draw_statement(chance: Random) -> Statement:
     where = chance.choice(("", "", " WHERE id % 5 <> 2", " WHERE id + 0 > 20"))
     returning = chance.choice(("", "", "", " RETURNING id, qty, note"))
+    call = f"helper_{chance.randrange(2)}(id, note)"
     new = f"SELECT g, g % 6, g % 9, g / 3.0, 'new' FROM generate_series(70, {70 + ROWS}) g"
     return chance.choice(
         [
@@ -212,7 +219,12 @@ def draw_statement(chance: Random) -> Statement:
                 "INSERT INTO items (id, parent) SELECT g, 1 FROM generate_series(20, 45) g ON CONFLICT (id) DO UPDATE SET qty = 1", False
             ),
             Statement("COPY items (id, parent, qty) FROM STDIN", copied="".join([f"{at}\t{at % 6}\t{at % 7}\n" for at in range(60, 90)])),
-            Statement(f"SELECT id, helper_{chance.randrange(2)}(id, note) FROM items{where} ORDER BY id"),
+            Statement(f"SELECT id, {call} FROM items{where} ORDER BY id"),
+            Statement(f"SELECT sum({call}), count(CASE WHEN id > 9 THEN {call} END) FROM items{where}", is_ordered=False),
+            Statement(f"SELECT sum({call}) FROM items{where}"),
+            Statement(f"SELECT id, 1 / (id - 25) FROM items WHERE {call} > 2 LIMIT {chance.choice(('5', '20', 'ALL'))}", is_ordered=False),
+            Statement(f"UPDATE items SET qty = {call}{where}"),
+            Statement(f"DELETE FROM items WHERE {call} > 2", is_ordered=False),
         ]
     )
 
@@ -231,7 +243,7 @@ def outcome(connection: psycopg.Connection, statement: Statement) -> dict[str, o
                 cursor.execute(statement.text.encode())
             seen |= {"count": cursor.rowcount, "rows": cursor.fetchall() if cursor.description else None}
         # A failed batch may leave a larger gap.
-        seen["next number"] = connection.execute("SELECT nextval('log_id_seq')").fetchone()
+        seen["next number"] = connection.execute("SELECT nextval('log_id_seq'), nextval('tickets')").fetchone()
     except psycopg.Error as error:
         seen["error"] = error.sqlstate, error.diag.message_primary if error.sqlstate[:2] in ("P0", "XX") else ""
     finally:
@@ -264,13 +276,16 @@ def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, count
         connection.execute("; ".join(routines).encode())
     ours.execute(f"SET default_transaction_isolation = '{chance.choice(('serializable', 'read committed'))}'".encode())
     # SQL leaves open whether a serial column gets its number before or after a function in the same row takes one.
-    has_open_order = any(re.search("INSERT|note_it", each) for each in routines[:2]) and re.search("INSERT[^;]*helper_", " ".join(routines))
+    texts = " ".join(routines)
+    has_open_order = re.search("INSERT|note_it|nextval", " ".join(routines[:2])) and re.search("INSERT[^;]*helper_", texts)
     for statement in [draw_statement(chance) for _ in range(4)]:
         theirs.execute("TRUNCATE items, parents, linked")
         found = {"PostgreSQL": outcome(theirs, statement)} if statement.is_ordered and not has_open_order else {}
         for mode in ("off", "on"):
             ours.execute(f"SET batch_routines = {mode}".encode())
             found[f"batches {mode}"] = outcome(ours, statement)
+        for each in found.values() if "EXCEPTION WHEN" in texts else ():
+            each.pop("next number", None)  # a batch that meets a caught error may leave a larger gap too
         counts["statements"] += 1
         counts["with errors"] += "error" in found["batches on"]
         if "error" not in found["batches on"] and not statement.copied:

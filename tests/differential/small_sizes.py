@@ -126,6 +126,8 @@ def small_sizes(seed: int = 1) -> Iterator[None]:
             (scanning, "LISTED_PIECES", 1),
             (scanning, "LISTED_ROWS", 2),
             (mutate, "BATCH_ROWS", 11),
+            (bulk_limits, "CALLS_GATHERED", 9),
+            (bulk_limits, "JOINED_RUNS_MIN", 2),
             (trigger_batches, "EVENTS_MAX", 13),
             (scans, "BATCH_ROWS_MAX", 2),
             (scans, "FILTERED_ROWS_MIN", 1),

@@ -24,7 +24,8 @@ from dsdb.sql.duckdb.runtime.python_pool import WorkerPool
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-from dsdb.sql.routines.invoke import call_routine, call_together, try_batch
+from dsdb.sql.routines.batches.query_steps import call_together
+from dsdb.sql.routines.invoke import call_routine, try_batch
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.sql.session.context.catalog_moves import CatalogUsers

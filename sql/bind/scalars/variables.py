@@ -66,6 +66,16 @@ def _mark(node: exp.Column, number: int, conflict: str) -> None:
         node.replace(exp.Dot(this=exp.Paren(this=exp.Parameter(this=exp.Literal.number(number))), expression=exp.Star()))
 
 
+def with_outer_columns(tree: exp.Expr, column_of: Callable[[int], exp.Column]) -> exp.Expr:
+    """Change a marked query so that columns of an outer query replace its parameters, and return it."""
+    for node in list(tree.find_all(exp.Column, exp.Parameter)):
+        if isinstance(node, exp.Parameter):
+            node.replace(column_of(int(node.this.this)))
+        elif (marked := VARIABLE.get(node)) is not None and isinstance(marked[0], int):
+            VARIABLE.set(node, (column_of(marked[0]), marked[1]))
+    return tree
+
+
 def keeping_oids(statement: ParsedStatement) -> ParsedStatement:
     """Mark a nested statement as one whose rows go to variables.  This changes its tree."""
     if isinstance(statement.tree, exp.Expr):
@@ -87,6 +97,8 @@ def bind_variable(node: exp.Column, binder: Binder) -> Scalar | None:
                 return None
             detail = "It could refer to either a PL/pgSQL variable or a table column."
             raise AmbiguousColumnError(f'column reference "{".".join(parts)}" is ambiguous', detail=detail, position=position_of(node))
+    if isinstance(number, exp.Expr):
+        return binder.bind(number)
     if isinstance(number, Scalar):
         if (notes := current_notes()) is not None:
             notes.variables.add(position_of(node))

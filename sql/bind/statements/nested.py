@@ -15,7 +15,8 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.sql.bind.context.binder import Compiled
-from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables
+from dsdb.sql.bind.facts import KEEPS_OIDS
+from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables, with_outer_columns
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_general
 from dsdb.sql.types.sql_type import SqlType
@@ -27,6 +28,7 @@ VariableName: TypeAlias = tuple[str, ...]
 
 ASSIGNMENTS_MAX = 1_024
 """Size of the cache of `assignment_to`."""
+_RUNS = "dsdb_runs_of_query"
 
 
 class CachedScalar(msgspec.Struct, frozen=True):
@@ -82,6 +84,20 @@ def nested_statement(parsed: ParsedStatement, is_variable: Callable[[VariableNam
 def for_variables(statement: NestedStatement) -> NestedStatement:
     """Return a statement whose results keep types such as regclass, which clients get as text.  It changes the given one."""
     return NestedStatement(keeping_oids(statement.parsed), statement.variables)
+
+
+def for_each_run(statement: NestedStatement) -> NestedStatement:
+    """Return the query that runs another for the items of arrays, which replace its parameters.  Its last column counts the runs."""
+    parsed, numbers = statement.parsed, range(1, len(statement.variables) + 1)
+    assert isinstance(parsed.tree, exp.Query), parsed.text
+    arrays, names = ", ".join([f"${number}" for number in numbers]), ", ".join([f"v{number}" for number in numbers])
+    [outer] = parse_body(f"SELECT q.*, {_RUNS}.place FROM unnest({arrays}) WITH ORDINALITY {_RUNS} ({names}, place), LATERAL (SELECT) q")
+    tree = outer.tree
+    assert isinstance(tree, exp.Select), outer.text
+    inner = with_outer_columns(parsed.tree.copy(), lambda number: exp.column(f"v{number}", _RUNS))
+    next(each for each in tree.find_all(exp.Select) if each is not tree).replace(inner)
+    joined = NestedStatement(msgspec.structs.replace(outer, text=parsed.text, key=(_RUNS, parsed.key)), statement.variables)
+    return for_variables(joined) if KEEPS_OIDS.is_on(parsed.tree) else joined
 
 
 @lru_cache(maxsize=ASSIGNMENTS_MAX)

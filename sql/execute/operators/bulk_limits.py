@@ -7,6 +7,10 @@ ROWS_ONE_BY_ONE_MAX = 2_048
 """A write of more rows of a query works on Arrow columns."""
 CALLS_MIN = 4
 """So many calls of a routine are worth a batch."""
+CALLS_GATHERED = 8_192
+"""Rows of a query whose calls form one batch."""
+JOINED_RUNS_MIN = 512
+"""So many runs of a query in a batch of calls are worth a join."""
 LOOKED_UP_KEYS_MAX = 10_000
 """This many keys are looked up without a scan.  A transaction records these reads exactly, so writes between them are no conflict."""
 GATHER_ROWS = 65_536

@@ -1,7 +1,7 @@
 """The port through which operators call a routine for many rows at once (implemented by `dsdb.sql.routines.batches`)."""
 
 from collections.abc import Awaitable, Callable, Sequence, Set
-from typing import NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -22,6 +22,17 @@ class BusyTable(NamedTuple):
     sequence_ids: Set[int]
 
 
+class Allowed(NamedTuple):
+    """The effects that the calls of a batch may have.  busy: a table that they may not use."""
+
+    writes: bool = True
+    notices: bool = True
+    busy: BusyTable | None = None
+
+
+ANY_EFFECTS = Allowed()
+
+
 class CallBatch(Protocol):
     """Calls on trial."""
 
@@ -35,11 +46,11 @@ class CallBatch(Protocol):
 
 
 async def try_batch(
-    execution: Execution, names: Sequence[str], work: Callable[[CallBatch], Awaitable[T]], busy: BusyTable | None = None
+    execution: Execution, names: Sequence[str], work: Callable[[Any], Awaitable[T]], allowed: Allowed = ANY_EFFECTS
 ) -> T | None:
-    """Do some work that makes calls, and then make their effects.  names: of the routines.
+    """Do some work that makes calls through a `CallBatch`, and then make their effects.  names: of the routines.
 
     Return None, without any effect, if the caller must make one call after another.  That then raises the first error, if any.
     """
-    result: T | None = await execution.services.try_batch(execution, names, work, busy)
+    result: T | None = await execution.services.try_batch(execution, names, work, allowed)
     return result

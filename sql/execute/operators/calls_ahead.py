@@ -2,7 +2,7 @@
 
 Nobody knows beforehand whether a body only reads.  So the calls begin on trial.  If one fails, or is about to do more than a plain query,
 all are dropped, and the rows go one after another.  The dropped calls have had no effects.
-The calls of a function that can run over sets become one batch (`batch_caller`).
+This serves the functions that cannot run as a batch of calls (`dsdb.sql.routines.batches`), which `SharedCalls.together` tries first.
 
 Invariants:
 - The consumer gets the rows one at a time, and a result only if no nested statement or long loop has run since it was computed.
@@ -12,17 +12,20 @@ Invariants:
   function in Python, or a long loop.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
 from typing import Any
 
 import msgspec
 
-from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineCall
+from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineDescriptor
 from dsdb.sql.errors import SqlError, is_catchable
-from dsdb.sql.execute.operators.batching import RUNS_MAX, Answer, Lockstep
-from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep
+from dsdb.sql.execute.operators.pipeline import Expansion
+from dsdb.sql.execute.operators.row_loops import Compute, Keep, positions_of
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.properties import is_awaited
 from dsdb.sql.ir.relational import own_nodes
@@ -30,6 +33,7 @@ from dsdb.sql.ir.scalars import Scalar, routine_of
 from dsdb.sql.plan.operators import PlannedQuery
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_statement
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.tables import TableChangedError
 from dsdb.sql.session.state.attempt import Nesting, OutOfStepError
 from dsdb.sql.session.state.session_state import SessionState
@@ -43,24 +47,82 @@ TURNS_AHEAD_MAX = 50_000
 
 
 class SharedCalls(msgspec.Struct, eq=False):
-    """Work for a row that only waits for functions in SQL and PL/pgSQL.  is_tried: no call has done more than to read yet."""
+    """A step that only waits for functions in SQL and PL/pgSQL.
 
+    positions: of the columns in its rows; routines: one for each call; evaluate: takes one row through the step.
+    """
+
+    step: Keep | Compute
+    positions: Mapping[str, int]
+    routines: Sequence[RoutineDescriptor]
     evaluate: Callable[[Row, Run], Awaitable[Any]]
     is_volatile: bool
-    is_tried: bool = True
+    is_tried: bool
+    """Whether its calls may run in lockstep: none has done more than to read yet."""
+    set_form: Any = None
+    """The step as a batch of calls has compiled it."""
+
+    def are_alone(self, execution: Execution) -> bool:
+        """Tell whether the statement has no effects that could come between two calls, and that these could see."""
+        if not execution.runs_statements or execution.query is None or (effects := execution.query.effects).locks:
+            return False
+        if not execution.services.effects.keys().isdisjoint(effects.calls):
+            return False
+        if self.is_volatile:
+            return not effects.writes and len(effects.routines) <= len(self.routines)
+        return all(call.routine.volatility != "v" for call in effects.routines)
+
+    async def together(self, rows: Sequence[Row], run: Run, *, is_each_wanted: bool = True) -> Sequence[Row] | None:
+        """Take rows through the step as one batch.  Return None, without any effect, if they must go in another way."""
+        execution = run.execution
+        if len(rows) < bulk_limits.CALLS_MIN or not execution.runs_statements or (self.is_volatile and not self.are_alone(execution)):
+            return None
+        found: Sequence[Row] | None = await execution.services.call_together(self, rows, run, is_each_wanted=is_each_wanted)
+        return found
 
 
-def shared_calls(evaluate: Callable[[Row, Run], Awaitable[Any]], scalars: Sequence[Scalar]) -> SharedCalls | None:
-    """Take the function that evaluates some planned scalars; None if their calls cannot share requests."""
+async def gather_calls(calls: SharedCalls, produce: Producer, take_each: Expansion, run: Run, consume: Consumer, wanted: int) -> int:
+    """Take the rows of a producer through a step in large batches of calls.  take_each: does it without a batch."""
+    held, is_batched = list[Row](), calls.are_alone(run.execution)
+
+    async def pass_on() -> None:
+        nonlocal held, is_batched, wanted
+        rows, held = held, []
+        # A consumer that wants few rows gets few calls.
+        while is_batched and min(len(rows), wanted) >= bulk_limits.CALLS_MIN:
+            if (made := await calls.together(part := rows[:wanted], run, is_each_wanted=wanted > ALL // 2)) is None:
+                is_batched = False
+            else:
+                rows, wanted = rows[len(part) :], await give(made, run, consume, wanted)
+        if rows and wanted > 0:
+            wanted = await take_each(rows, run, consume, wanted)
+
+    async def take(rows: Sequence[Row]) -> int:
+        held.extend(rows)
+        if not is_batched or wanted <= ALL // 2 or len(held) >= bulk_limits.CALLS_GATHERED or is_statement_heavy():
+            await pass_on()
+        return wanted
+
+    await produce(run, take, wanted)
+    await pass_on()
+    return wanted
+
+
+def called_routines(scalars: Sequence[Scalar]) -> list[RoutineDescriptor]:
+    """Return the routine of each call in some planned scalars; none unless they only wait for functions in SQL and PL/pgSQL."""
     calls = [routine_of(node) for node in own_nodes(*scalars) if isinstance(node, PlannedQuery) or is_awaited(node)]
-    routines = [call.routine for call in calls if call is not None]
-    if len(routines) < len(calls) or any(
-        each.language in UNTRUSTED_LANGUAGES or each.settings or each.is_security_definer for each in routines
-    ):
-        return None
+    routines = [call.routine for call in calls if call is not None and call.routine.language not in UNTRUSTED_LANGUAGES]
+    return routines if len(routines) == len(calls) else []
+
+
+def shared_calls(step: Keep | Compute, columns: Sequence[str], evaluate: Callable[[Row, Run], Awaitable[Any]]) -> SharedCalls | None:
+    """Take a step, and its function for one row; None if its calls cannot run together."""
+    routines = called_routines(step.scalars)
     # Volatile functions read at another snapshot than the others.
-    kinds = {each.volatility == "v" for each in routines}
-    return SharedCalls(evaluate, *kinds) if len(kinds) == 1 else None
+    if len(kinds := {each.volatility == "v" for each in routines}) != 1:
+        return None
+    has_settings = any(each.settings or each.is_security_definer for each in routines)
+    return SharedCalls(step, positions_of(columns), routines, evaluate, kinds.pop(), not has_settings)
 
 
 class CallsAhead(msgspec.Struct, eq=False):
@@ -116,13 +178,6 @@ class CallsAhead(msgspec.Struct, eq=False):
         if is_statement_heavy():
             raise OutOfStepError  # the memory of large results counts only when the consumer has them
         return found
-
-
-def batch_caller(call: RoutineCall) -> Answer | None:
-    """Return a function that makes calls in lockstep as one batch (`call_together`); None if each call must run alone."""
-    if call.routine.returns_set:
-        return None
-    return lambda rows, run: run.execution.services.call_together(run.execution, call, rows)
 
 
 class _CallReader:

@@ -18,8 +18,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.errors import CardinalityViolationError
-from dsdb.sql.execute.operators.batching import Answer, Lockstep, fill_once, in_step
-from dsdb.sql.execute.operators.calls_ahead import batch_caller
+from dsdb.sql.execute.operators.batching import fill_once, in_step
 from dsdb.sql.execute.operators.long_values import ITEM_BYTES, evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.reductions import Reducer
@@ -169,9 +168,7 @@ class AwaitingWriter(ScalarWriter):
                 f"(await {bind(in_step, 'call')}({bind(partial(_call_for_rows, node.vector_function), 'function')}, [{values}], {run}))[0]"
             )
         if node.routine is not None:
-            return (
-                f"await {bind(await_routine, 'call')}({bind(node, 'routine')}, {values}, {run}, {bind(batch_caller(node.routine), 'all')})"
-            )
+            return f"await {bind(await_routine, 'call')}({bind(node, 'routine')}, {values}, {run})"
         if (reducer := reducer_of(node, self._compile)) is not None:
             return f"await {bind(reducer.of_array, 'reduce')}({values}, {run})"
         call = f"await {run}.execution.services.effects[{bind(node.name, 'name')}]({run}.execution, *{values})"
@@ -192,16 +189,13 @@ def reducer_of(node: Call, compile_: Compiler) -> Reducer | None:
     return None if reduction is None else Reducer(reduction, lambda scalar, columns: compile_awaited(scalar, columns, compile_))
 
 
-async def await_routine(call: Call, arguments: Sequence[Any], run: Run, answer: Answer | None = None) -> Any:
-    """Call a user's function.  answer: see `batch_caller`."""
+async def await_routine(call: Call, arguments: Sequence[Any], run: Run) -> Any:
+    """Call a user's function."""
     if run.meter.spend(ROUTINE_COST):
         await run.pause()
     execution = run.present() if call.is_in_policy and run.execution.session.reads_past else run.execution
     assert call.routine is not None, "the caller has checked it"
-    found: Sequence[Any] = ()
-    if answer and type(run.reader) is Lockstep and execution.calls_ahead and not (call.routine.routine.is_strict and None in arguments):
-        [found] = await run.reader.ask(answer, (arguments,))
-    result = found[0] if found else await execution.services.call_routine(execution, call.routine, arguments)
+    result = await execution.services.call_routine(execution, call.routine, arguments)
     if isinstance(result, (str, bytes, tuple)) and len(result) * ITEM_BYTES > BYTES_MAX:
         note_long_values([(result,)], run)
     return result

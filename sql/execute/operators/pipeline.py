@@ -87,11 +87,19 @@ class Compiler:
 
     def producer(self, write: Write) -> Producer:
         """Compile the function that passes some rows to a `Consumer`."""
-        pipeline = Pipeline(self, Source("produce", "run, consume, wanted", is_async=True))
+        produce: Producer = self._giving(write, "run, consume, wanted")
+        return produce
+
+    def expansion(self, write: Write) -> Expansion:
+        """Do the same for code that begins with the list `rows`."""
+        expand: Expansion = self._giving(write, "rows, run, consume, wanted")
+        return expand
+
+    def _giving(self, write: Write, parameters: str) -> Any:
+        pipeline = Pipeline(self, Source("produce", parameters, is_async=True))
         write(pipeline, Flow(lambda batch: pipeline.line(f"if {(rows := pipeline.rows(batch))}: wanted = await consume({rows})"), "wanted"))
         pipeline.line("return wanted")
-        produce: Producer = pipeline.source.function()
-        return produce
+        return pipeline.source.function()
 
     def rows(self, operator: Operator) -> RowsOf:
         """Compile an operator for a caller that needs no row before it has all.  This costs less than a consumer."""

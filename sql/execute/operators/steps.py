@@ -13,10 +13,10 @@ from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
-from dsdb.sql.execute.operators.calls_ahead import CallsAhead, shared_calls
+from dsdb.sql.execute.operators.calls_ahead import CallsAhead, called_routines, gather_calls, shared_calls
 from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, has_effects
 from dsdb.sql.execute.operators.long_values import long_values_test, may_lengthen, next_batch_size
-from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
+from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline, Write
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
 from dsdb.sql.execute.operators.row_loops import (
     Compute,
@@ -69,9 +69,11 @@ def _awaiting(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) 
     width = 1 if has_effects(scalars) else RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) else width
     # The first row runs the uncorrelated sub-queries alone, or each row of its batch would.
     first = width if all(subplan.arguments.columns for subplan in subplans) else 1
-    calls = shared_calls(evaluate, scalars)
+    calls = shared_calls(step, columns, evaluate)
 
     async def rows_of(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        if calls and (together := await calls.together(rows, run)) is not None:
+            return together
         found: list[Any] = []
         ahead = calls and CallsAhead(calls, rows, run)
         while (at := len(found)) < len(rows):
@@ -147,7 +149,7 @@ def through(step: Keep | Compute, columns: Sequence[str], pipeline: Pipeline, fl
 
     def take_each(batch: Batch) -> None:
         rows, row, evaluate = pipeline.rows(batch), source.local("row"), _for_one_row(step, columns, pipeline.compile)
-        if (calls := shared_calls(evaluate, step.scalars)) is None:
+        if (calls := shared_calls(step, columns, evaluate)) is None:
             call = f"{source.bind(evaluate, 'evaluate')}({row}, run)"
         else:
             ahead = source.assign(f"{source.bind(CallsAhead, 'ahead')}({source.bind(calls, 'calls')}, {rows}, run)", "ahead")
@@ -158,6 +160,28 @@ def through(step: Keep | Compute, columns: Sequence[str], pipeline: Pipeline, fl
             source.line(f"if {flow.wanted} <= 0: break")
 
     return Flow(take_each if is_lazy and has_effects(step.scalars) else take_all, flow.wanted)
+
+
+def _write_operator(operator: Operator, pipeline: Pipeline, flow: Flow) -> None:
+    pipeline.write(operator, flow)
+
+
+def write_through(
+    step: Keep | Compute, source: Operator, columns: Sequence[str], write: Write, pipeline: Pipeline, flow: Flow, *, is_lazy: bool = False
+) -> None:
+    """Write some rows of an operator, and a step after them.  A step that calls routines gathers its rows, for large batches of calls."""
+    compile_, calls = pipeline.compile, None
+    if not source.estimate.is_single and called_routines(step.scalars):
+        calls = shared_calls(step, columns, _for_one_row(step, columns, compile_))
+    if calls is None:
+        write(pipeline, through(step, columns, pipeline, flow, is_lazy=is_lazy))
+        return
+
+    def write_each(own: Pipeline, consumer: Flow) -> None:
+        own.give(Batch("rows", columns), through(step, columns, own, consumer, is_lazy=is_lazy), is_short=False)
+
+    results = (*(columns if isinstance(step, Keep) or step.keeps_row else ()), *(step.columns if isinstance(step, Compute) else ()))
+    pipeline.push(partial(gather_calls, calls, compile_.producer(write), compile_.expansion(write_each)), results, flow)
 
 
 class Operands:
@@ -177,9 +201,10 @@ class Operands:
 
     def write(self, pipeline: Pipeline, flow: Flow) -> None:
         """Write the source, and the steps that add the values."""
-        for step, columns in reversed(self._steps):
-            flow = through(step, columns, pipeline, flow)
-        pipeline.write(self._source, flow)
+        write: Write = partial(_write_operator, self._source)
+        for step, columns in self._steps:
+            write = partial(write_through, step, self._source, columns, write)
+        write(pipeline, flow)
 
     def trimmed(self, rows: str) -> Batch:
         """Return the batch of some such rows without the added values."""
@@ -237,10 +262,12 @@ def write_filter(filter_: Filter, pipeline: Pipeline, flow: Flow) -> None:
     conditions, columns = filter_.conditions, filter_.source.columns
     if not all(map(is_immediate, conditions)):
         write_read_ahead(filter_, pipeline)
-    if has_effects(conditions):
-        flow = through(Keep([each for each in conditions if not is_immediate(each)]), columns, pipeline, flow, is_lazy=True)
-        conditions = tuple(filter(is_immediate, conditions))
-    pipeline.write(filter_.source, through(Keep(conditions), columns, pipeline, flow))
+    if not has_effects(conditions):
+        pipeline.write(filter_.source, through(Keep(conditions), columns, pipeline, flow))
+        return
+    plain, awaited = Keep([*filter(is_immediate, conditions)]), Keep([each for each in conditions if not is_immediate(each)])
+    write = partial(write_through, plain, filter_.source, columns, partial(_write_operator, filter_.source))
+    write_through(awaited, filter_.source, columns, write, pipeline, flow, is_lazy=True)
 
 
 def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:
@@ -248,10 +275,12 @@ def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:
     columns, source = project.source.columns, pipeline.source
     if not all(isinstance(node, ColumnRef) or is_immediate(node) for node in project.values):
         write_read_ahead(project, pipeline)
-    computing = through(project_step(project), columns, pipeline, flow, is_lazy=True)
     if not may_lengthen(project.values):
-        pipeline.write(project.source, computing)
+        write_through(
+            project_step(project), project.source, columns, partial(_write_operator, project.source), pipeline, flow, is_lazy=True
+        )
         return
+    computing = through(project_step(project), columns, pipeline, flow, is_lazy=True)
 
     def take_small_batches(batch: Batch) -> None:
         rows = source.assign(pipeline.rows(batch), "rest")

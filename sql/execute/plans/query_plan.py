@@ -286,7 +286,7 @@ class QueryPlan:
 
     def allow_calls_ahead(self, execution: Execution) -> None:
         """Let a run call users' functions ahead of their rows, if the query has no other effects."""
-        effects = self.query.effects
+        execution.query, effects = self.query, self.query.effects
         if not (effects.locks or effects.writes):
             execution.calls_ahead = execution.services.effects.keys().isdisjoint(effects.calls)
 

@@ -27,9 +27,13 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import Ordered, add_run, in_order, of_span
 from dsdb.sql.execute.writes.sorted_runs import Runs
+from dsdb.sql.functions.call_record import OtherCallsError
+from dsdb.sql.ports.speculation import SpeculationError
 from dsdb.sql.ports.transactions import BlockWriter, PortError
 from dsdb.sql.resources.memory_budget import FREE_BYTES, BufferSize
 from dsdb.sql.resources.temporary_files import temporary_file_error
+from dsdb.sql.session.context.execution import TxnBlockNeededError
+from dsdb.sql.session.context.port_failures import BarredTableError
 from dsdb.sql.table.detaching import detached_columns
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.batch_sizes import cut
@@ -44,6 +48,9 @@ GATHERED_TIMES = 4
 
 SingleRows: TypeAlias = Callable[[Ordered], Awaitable[None]]
 """Stores rows that are in no block."""
+
+_OF_ROUTINES = (TxnBlockNeededError, BarredTableError, SpeculationError, OtherCallsError)
+"""By these, a trigger or function of the write asks for another run of the statement."""
 
 
 class BlockIngest:
@@ -96,7 +103,7 @@ class BlockIngest:
         async with trio.open_nursery() as self._nursery:
             try:
                 yield self
-            except (SqlError, PortError) as error:
+            except (SqlError, PortError, *_OF_ROUTINES) as error:
                 # Raise it outside the nursery, which would wrap it in an ExceptionGroup.
                 failed = error
             finally:

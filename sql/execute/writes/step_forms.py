@@ -26,6 +26,7 @@ import pyarrow as pa
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.calls_ahead import called_routines
 from dsdb.sql.execute.operators.expressions import has_effects
 from dsdb.sql.execute.operators.long_values import long_values_test
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -221,6 +222,7 @@ async def _on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) -
     """Do work that has no effects if it returns None.  The same holds after an error, which an earlier row's trigger may precede."""
     if writing.is_disturbed:
         return None
+    count = len(notices := writing.run.execution.attempt.notices)
     with numbers_on_trial(writing.run.execution) as give_back:
         try:
             found = await work()
@@ -230,6 +232,7 @@ async def _on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) -
             found = None
         if found is None:
             give_back()
+            del notices[count:]
     return found
 
 
@@ -305,6 +308,10 @@ class WriteSteps:
         return rows
 
 
+def _only_call_stable_routines(scalars: Sequence[Scalar]) -> bool:
+    return {each.volatility == "v" for each in called_routines(scalars)} == {False}
+
+
 class Scalars:
     """Scalars of a statement over rows with some columns, in both forms."""
 
@@ -312,7 +319,8 @@ class Scalars:
         self.nodes, self._columns, self._compile = scalars, columns, compile_
         self.positions = positions_of([each.name for each in columns])
         self.are_immediate = all(map(is_immediate, scalars))
-        self.have_effects = not self.are_immediate and has_effects(scalars)
+        self.have_effects = not self.are_immediate and has_effects(scalars) and not _only_call_stable_routines(scalars)
+        """Whether they have other effects than notices."""
         computed = [node for node in own_nodes(*scalars) if node.operands]
         self.may_be_heavy = bool(computed)
         """Whether they need a thread if the statement has large values."""

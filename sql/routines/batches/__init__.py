@@ -6,6 +6,9 @@ one call after another.
 
     batch       the trial, the tables that it has used, and making its effects; start here
     statements  an expression, a query or a write of a body, for some calls
+    formulas    scalars that call routines
+    joined_runs many runs of a query as one join
+    query_steps the batches of the functions in a query
     writes      the writes that wait for the end of a trial
 
 Not here: the control flow of PL/pgSQL (`dsdb.sql.routines.plpgsql.set_run`); the batches of a trigger

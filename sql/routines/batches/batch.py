@@ -8,7 +8,6 @@ Invariants:
   would read newer rows.  So a batch that writes repeats its queries once it has all locks, and fails if a result has changed.
 """
 
-import sys
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import ExitStack, nullcontext
@@ -19,9 +18,11 @@ import numpy as np
 
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlError, is_catchable
-from dsdb.sql.execute.operators.call_batches import BusyTable, Returned
+from dsdb.sql.execute.operators.call_batches import Allowed, Returned
 from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_values
+from dsdb.sql.execute.operators.calls_ahead import STEPS_PER_CALL_MAX
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding, clear_frames
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_statement
@@ -30,17 +31,20 @@ from dsdb.sql.routines.catalog_release import commits_with_catalog, leave_catalo
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.subtransactions import subtransaction
 from dsdb.sql.session.commands.definers import own_settings
-from dsdb.sql.session.commands.sequences import numbers_on_trial
+from dsdb.sql.session.commands.sequences import next_values, numbers_on_trial, usable_sequence
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.tables import TableChangedError
 from dsdb.sql.session.state.attempt import BatchCounts, Nesting, OutOfStepError
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
+from dsdb.sql.types.sql_type import BIGINT
 
 T = TypeVar("T")
 
 DEPTH_MAX = 8
 """Calls within calls in a batch."""
+NESTING_MAX = 4
+"""Single calls around a batch.  Deeper ones may be a recursion, which needs their check of the stack."""
 FAILURES = (OutOfStepError, TableChangedError, SqlError)
 """The errors after which single calls replace a batch."""
 FAILURES_MAX = 2
@@ -62,10 +66,10 @@ Bodies = Callable[[Execution, RoutineCall, TriggerEvent | None], object]
 class Batch:
     """The trial of a batch.  Implements `CallBatch`."""
 
-    def __init__(self, execution: Execution, nesting: Nesting, bodies: Bodies, busy: BusyTable | None) -> None:
+    def __init__(self, execution: Execution, nesting: Nesting, bodies: Bodies, allowed: Allowed) -> None:
         self._execution, self._nesting, self._bodies = execution, nesting, bodies
-        self._busy = busy
-        self.may_have_effects = nesting.reader is None
+        self._busy, self._may_notify = allowed.busy, allowed.notices
+        self.may_have_effects = allowed.writes
         """False for calls that their caller may not want."""
         self._owners: tuple[RoutineDescriptor, ...] = ()
         """The routines in progress that have a user or settings of their own."""
@@ -79,6 +83,8 @@ class Batch:
         self._referred: dict[int, TableDescriptor] = {}
         """The tables in which foreign keys look for rows."""
         self._writes: dict[int, list[HeldWrite]] = {}
+        self._sequence_ids = {*(allowed.busy.sequence_ids if allowed.busy else ())}
+        """Of the sequences that the calling statement and nextval() use."""
         self._queries: list[tuple[CallContext, Callable[[], Awaitable[bool]]]] = []
         """Each runs a query again, and tells whether it has the same results."""
         self._notices: list[tuple[int, Frame, Notice]] = []
@@ -121,23 +127,42 @@ class Batch:
         places, [values] = merged_values(await self.call(call, order[made], [each.part(made) for each in arguments]))
         return nulls.replaced(made[places], values)
 
+    async def next_values(self, names: CallValues, execution: Execution) -> CallValues:
+        """Run nextval() for some calls.  They get the numbers in their order only if the sequence has no other use.  Raises as `call`."""
+        if not self.may_have_effects or not names.is_same or names.is_null:
+            raise OutOfStepError("calls nextval() under a condition, or for several sequences")
+        sequence_id = usable_sequence(execution, names.first, Right.USAGE | Right.UPDATE).sequence_id
+        of_writes = [each.write.sequence_ids for own in self._writes.values() for each in own]
+        if any(sequence_id in used for used in (self._sequence_ids, *of_writes)):
+            raise OutOfStepError("calls nextval() for a sequence that has another use")
+        self._sequence_ids.add(sequence_id)
+        [values] = await next_values(execution, [names.first], names.count)
+        return CallValues.of_items(BIGINT, list(values))
+
     # ---- What the calls do ----
 
     def count_memory(self, values: Iterable[CallValues]) -> None:
         """Count values as memory of the statement until the batch ends.  Raises OutOfMemoryError."""
-        self._size_bytes += sum([each.size_bytes() for each in values])
+        self.count_bytes(sum([each.size_bytes() for each in values]))
+
+    def count_bytes(self, size: int) -> None:
+        """Do the same for other data."""
+        self._size_bytes += size
         self._holding.cover_or_fail(self._size_bytes, "the values of a routine's calls need")
 
     async def begin_reading(self) -> None:
-        """Prepare a query.  Until the trial ends, nested statements can then only read."""
+        """Prepare a query.  Until the trial ends, nested statements can then only read.
+
+        Its work is limited, because single calls might never reach it.
+        """
         nesting, root = self._nesting, self._execution.root
+        nesting.steps_max = nesting.steps + STEPS_PER_CALL_MAX * max(self.calls.values())
         if nesting.reader is not None:
             return
         # This needs the snapshot of the outermost statement.
         if not nesting.has_left_catalog and (root.is_in_txn_block or not commits_with_catalog(root)):
             await leave_catalog(root, nesting)
         nesting.reader = txn = root.whole_txn if self._is_volatile else self._execution.txn
-        nesting.steps_max = sys.maxsize
         self.snapshot.callback(setattr, nesting, "reader", None)
         if self._is_volatile:
             self.snapshot.enter_context(txn.nested_statement())
@@ -168,8 +193,8 @@ class Batch:
         if is_overtaking and any(family_id(table, execution) != family for table in reads):
             raise OutOfStepError(f'reads other tables in a write to "{write.table.name}" that would overtake other writes')
         others = [each.write.sequence_ids for own in self._writes.values() if own is not earlier for each in own]
-        if not all(map(write.sequence_ids.isdisjoint, [*others, self._busy.sequence_ids if self._busy else ()])):
-            raise OutOfStepError(f'takes the numbers for "{write.table.name}" from a sequence of another table')
+        if not all(map(write.sequence_ids.isdisjoint, [*others, self._sequence_ids])):
+            raise OutOfStepError(f'takes the numbers for "{write.table.name}" from a sequence that has another use')
         earlier.append(held)
         self.count_memory(held.columns)
         parents = filter(None, map(execution.catalog.table_by_id, sorted(write.parent_ids)))
@@ -179,7 +204,7 @@ class Batch:
 
     def hold_notices(self, frame: Frame, order: Places, notices: Sequence[Notice]) -> None:
         """Keep a notice of each of some calls until the trial ends.  Raises OutOfStepError."""
-        if not self.may_have_effects or self._busy is not None:
+        if not self.may_have_effects or not self._may_notify:
             raise OutOfStepError("sends a notice before it is sure that its row is reached")
         self._notices += [(place, frame, notice) for place, notice in zip(order.tolist(), notices)]
 
@@ -212,16 +237,16 @@ class Batch:
 
 
 async def run_batch(
-    bodies: Bodies, execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], busy: BusyTable | None
+    bodies: Bodies, execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], allowed: Allowed
 ) -> T | None:
     """Do what `call_batches.try_batch` does."""
     nesting = execution.attempt.nesting = execution.attempt.nesting or Nesting()
     counts = [nesting.batches.setdefault(name, BatchCounts()) for name in names]
-    if (obstacle := _obstacle(execution)) or any(each.failures - each.batches >= FAILURES_MAX for each in counts):
+    if (obstacle := _obstacle(execution, nesting)) or any(each.failures - each.batches >= FAILURES_MAX for each in counts):
         for each in counts:
             each.obstacle = obstacle or each.obstacle
         return None
-    batch = Batch(execution, nesting, bodies, busy)
+    batch = Batch(execution, nesting, bodies, allowed)
     nesting.atomic += 1
     try:
         with numbers_on_trial(execution) as give_back:
@@ -244,11 +269,13 @@ async def run_batch(
     return result
 
 
-def _obstacle(execution: Execution) -> str:
+def _obstacle(execution: Execution, nesting: Nesting) -> str:
     """Tell why a statement must make one call after another, whatever the routine does."""
     session, audit = execution.session, execution.services.audit
     if session.settings["batch_routines"] == "off":
         return "batch_routines is off"
+    if nesting.reader is not None or nesting.depth >= NESTING_MAX:
+        return "its caller runs beside other calls, or is nested deeply"
     if audit is not None and audit.is_on:
         return "the audit log records each statement"
     if session.reads_past:

@@ -1,7 +1,8 @@
 """Runs a piece of SQL in a body for some calls of a batch.
 
 an expression       one evaluation over the columns of its variables; a function that it calls gets a batch of calls too
-a query             its runs share one statement and their requests, and calls with equal variables share a run
+a query             its runs share one statement and their requests, and calls with equal variables share a run;
+                    many runs of an aggregate become one join (`joined_runs`)
 a write             waits for the end of the trial (`writes`)
 """
 
@@ -13,30 +14,27 @@ import msgspec
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.nested import NestedStatement
-from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.execute.operators.batching import RUNS_MAX
 from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.execute.operators.run import Run, begin_run
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.execute.writes.set_scalars import SetScalar
-from dsdb.sql.functions.sessions.effects import SEQUENCE_CALLS
-from dsdb.sql.functions.sessions.object_functions import FETCHING_FUNCTIONS
 from dsdb.sql.ir import scalars
-from dsdb.sql.ir.evaluate import is_evaluable
 from dsdb.sql.ir.rewriting import has_query, rewritten
-from dsdb.sql.ir.scalars import And, Call, Case, Coalesce, Let, Or, Scalar, column
-from dsdb.sql.ir.sharing import free_let_values
-from dsdb.sql.plan.tree.scalars import is_immediate
-from dsdb.sql.resources.slices import slices
+from dsdb.sql.ir.scalars import Scalar, column
+from dsdb.sql.resources.memory_budget import size_of_rows
+from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.routines.batches.batch import Batch
+from dsdb.sql.routines.batches.formulas import ORDERED_CALLS, Formulas
+from dsdb.sql.routines.batches.joined_runs import JoinedRuns, joined_runs
 from dsdb.sql.routines.batches.writes import HeldWrite, WaitingWrite
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.batch_sizes import BatchRows
 from dsdb.storage.datum import Kind
 
-_ORDERED_CALLS = SEQUENCE_CALLS | FETCHING_FUNCTIONS | {"random", "crypt"}
-"""Functions whose values depend on the order of the calls, or that need a statement of their own."""
 _SPELLED_KINDS = (Kind.DECIMAL, Kind.FLOAT, Kind.ARRAY, Kind.ROW, Kind.INTERVAL)
 """Values that may be equal and yet look different, as 1.0 and 1.00 do."""
 
@@ -55,54 +53,15 @@ class Calls(NamedTuple):
         return run
 
 
-class _InnerCall(NamedTuple):
-    """A call of a routine within an expression.  is_certain: no CASE, AND or COALESCE can skip it."""
+def _formulas_of(nodes: Sequence[Scalar]) -> Formulas:
+    """Compile scalars whose parameters become columns."""
 
-    name: str
-    call: RoutineCall
-    arguments: Sequence[SetScalar]
-    is_certain: bool
+    def replaced(node: Scalar) -> Scalar | None:
+        if isinstance(node, scalars.Parameter) and node.number > 0:
+            return msgspec.structs.replace(column(_name(node.number), node.type, nullable=True), declared=node.declared)
+        return None
 
-
-class _Formulas:
-    """Some scalars of a statement.  Its parameters and the results of its inner calls are their columns.  Raises OutOfStepError."""
-
-    def __init__(self, nodes: Sequence[Scalar]) -> None:
-        self._calls: list[_InnerCall] = []
-        self._names: dict[object, str] = {}
-        """By the origins of the calls."""
-        self._scalars = [self._compiled(node, is_certain=True) for node in nodes]
-
-    def _compiled(self, node: Scalar, *, is_certain: bool) -> SetScalar:
-        scalar = self._with_columns(node, is_certain=is_certain)
-        if not is_immediate(scalar) or not is_evaluable(scalar) or free_let_values(scalar):
-            raise OutOfStepError("calls a function with an effect")
-        return SetScalar(scalar)
-
-    def _with_columns(self, whole: Scalar, *, is_certain: bool) -> Scalar:
-        def replaced(node: Scalar) -> Scalar | None:
-            if isinstance(node, scalars.Parameter) and node.number > 0:
-                return msgspec.structs.replace(column(_name(node.number), node.type, nullable=True), declared=node.declared)
-            if is_certain and isinstance(node, And | Or | Case | Coalesce | Let):
-                return self._with_columns(node, is_certain=False)
-            if not isinstance(node, Call) or node.routine is None:
-                return None
-            if (origin := node.origin or id(node)) not in self._names:
-                arguments = [self._compiled(each, is_certain=is_certain) for each in node.operands]
-                self._names[origin] = f"result_{len(self._calls)}"
-                self._calls.append(_InnerCall(self._names[origin], node.routine, arguments, is_certain))
-            return column(self._names[origin], node.type, nullable=True)
-
-        return rewritten(whole, replaced)
-
-    async def of(self, calls: Calls, parameters: Sequence[CallValues]) -> list[CallValues]:
-        inputs, batch, count = {_name(number): each for number, each in enumerate(parameters, start=1)}, calls.batch, len(calls.order)
-        for name, call, arguments, is_certain in self._calls:
-            values = [await each.of(inputs, count, calls.begin_run()) for each in arguments]
-            outer, batch.may_have_effects = batch.may_have_effects, batch.may_have_effects and is_certain
-            inputs[name] = await batch.values_of(call, calls.order, values)
-            batch.may_have_effects = outer
-        return [await each.of(inputs, count, calls.begin_run()) for each in self._scalars]
+    return Formulas([rewritten(node, replaced) for node in nodes])
 
 
 def _name(number: int) -> str:
@@ -112,16 +71,17 @@ def _name(number: int) -> str:
 class _Forms(NamedTuple):
     """formulas: of a query that is one expression, or of the row of an INSERT."""
 
-    formulas: _Formulas | None
+    formulas: Formulas | None
     write: WaitingWrite | None
+    joined: JoinedRuns | None
 
 
 _FORMS = WeakKeyDictionary[QueryPlan, _Forms]()
 
 
-def _forms_of(query: WholeQuery) -> _Forms:
+def _forms_of(statement: NestedStatement, query: WholeQuery, parameters: Sequence[Parameter]) -> _Forms:
     effects = query.effects
-    if ordered := _ORDERED_CALLS & effects.calls:
+    if ordered := ORDERED_CALLS & effects.calls:
         raise OutOfStepError(f"calls {min(ordered)}()")
     if query.computed or effects.locks or not all(source.is_stored for source in query.sources):
         raise OutOfStepError("locks rows" if effects.locks else "reads the catalogue or a transition table")
@@ -129,7 +89,8 @@ def _forms_of(query: WholeQuery) -> _Forms:
     values = write.values if write else None if query.only_value is None or has_query(query.only_value) else [query.only_value]
     if values is None and (effects.routines or effects.calls_with_effect):
         raise OutOfStepError("calls a routine or a function with an effect within a query")
-    return _Forms(None if values is None else _Formulas(values), write)
+    joined = joined_runs(statement, query, parameters) if values is None and write is None else None
+    return _Forms(None if values is None else _formulas_of(values), write, joined)
 
 
 class SetStatement:
@@ -137,15 +98,21 @@ class SetStatement:
 
     def __init__(self, calls: Calls, statement: NestedStatement, parameters: Sequence[CallValues], plan: QueryPlan) -> None:
         self._calls, self._statement, self._parameters, self._query = calls, statement, parameters, plan.query
-        self._formulas, self._write = _FORMS.get(plan) or _FORMS.setdefault(plan, _forms_of(plan.query))
+        self._untyped = [Parameter(each.type, None) for each in parameters]
+        forms = _FORMS.get(plan) or _FORMS.setdefault(plan, _forms_of(statement, plan.query, self._untyped))
+        self._formulas, self._write, self._joined = forms
         self.columns = plan.columns
         self.is_write = self._write is not None
         self.is_expression = self._formulas is not None and self._write is None
 
     async def value(self) -> CallValues:
         """Evaluate an expression."""
-        assert self._formulas is not None, "it is an expression"
-        return (await self._formulas.of(self._calls, self._parameters))[0]
+        return (await self._values())[0]
+
+    async def _values(self) -> list[CallValues]:
+        assert self._formulas is not None, "it is an expression, or inserts one row"
+        columns = {_name(number): each for number, each in enumerate(self._parameters, start=1)}
+        return await self._formulas.of(columns, self._calls.batch, self._calls.order, self._calls.begin_run)
 
     async def rows(self, wanted: int) -> list[Sequence[Row]]:
         """Run a query.  Return the rows of each call: all, or at least as many as are wanted."""
@@ -168,19 +135,25 @@ class SetStatement:
         return [by_key[key] for key in keys]
 
     async def _run_each(self, runs: Sequence[Sequence[Parameter]], wanted: int) -> list[Sequence[Row]]:
-        frame, found = self._calls.frame, list[Sequence[Row]]()
-        for part in slices(runs, 1):
-            for parameters, rows in zip(part, await frame.first_rows(self._statement, part, wanted)):
+        (frame, batch, _), found = self._calls, list[Sequence[Row]]()
+        if self._joined is not None and len(runs) >= bulk_limits.JOINED_RUNS_MIN and (joined := await self._joined.rows(frame, runs)):
+            return joined
+        sizes = BatchRows(RUNS_MAX, SLICE_ROWS_MAX)
+        for part in sizes.of(len(runs)):
+            for parameters, rows in zip(runs[part], await frame.first_rows(self._statement, runs[part], wanted)):
                 found.append((await frame.run(self._statement, parameters, wanted, stops=True)).rows or () if rows is None else rows)
+            batch.count_bytes(size := size_of_rows([row for rows in found[part] for row in rows]))
+            sizes.note(part.stop - part.start, size)
         return found
 
     async def write(self) -> bool:
         """Keep a write until the trial ends.  Return whether it is known to write one row for each call."""
         (frame, batch, order), write = self._calls, self._write
         assert write is not None, "it writes"
-        columns = self._parameters if self._formulas is None else await self._formulas.of(self._calls, self._parameters)
-        untyped = [Parameter(each.type, None) for each in self._parameters]
-        batch.hold_write(HeldWrite(write, batch.context_of(frame), self._statement, untyped, order, columns), self._query.effects.reads)
+        columns = self._parameters if self._formulas is None else await self._values()
+        batch.hold_write(
+            HeldWrite(write, batch.context_of(frame), self._statement, self._untyped, order, columns), self._query.effects.reads
+        )
         return self._formulas is not None
 
 

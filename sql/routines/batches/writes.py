@@ -7,7 +7,7 @@ Invariants:
 - Only writes whose effects are all known can wait: their tables have no triggers, rules or actions of foreign keys.
 """
 
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from contextlib import ExitStack
 from functools import cached_property
 from itertools import groupby
@@ -30,9 +30,9 @@ from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.step_forms import WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.ir.relational import Select, ValuesList
-from dsdb.sql.ir.rewriting import has_query
-from dsdb.sql.ir.scalars import Scalar
+from dsdb.sql.ir.relational import Derived, Relational, Select, ValuesList, own_nodes
+from dsdb.sql.ir.rewriting import has_query, with_columns
+from dsdb.sql.ir.scalars import AggregateCall, Scalar
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.routines.frame import Frame
@@ -41,6 +41,17 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.table.column_changes import table_batch
+
+
+def _only_row(source: Relational) -> Mapping[str, Scalar] | None:
+    """Return the columns of a source that is one row of VALUES, or a SELECT of plain values; None for any other."""
+    if isinstance(source, ValuesList):
+        return {} if len(source.rows) == 1 and not source.columns and source.table is None else None
+    query = source.query if isinstance(source, Derived) else source
+    is_plain = isinstance(query, Select) and query.first is None and query.where is None and query.is_plain
+    if not isinstance(query, Select) or not is_plain or any(isinstance(node, AggregateCall) for node in own_nodes(*query.values)):
+        return None
+    return dict(query.outputs)
 
 
 class WaitingWrite:
@@ -74,14 +85,14 @@ class WaitingWrite:
 
     def _values_of_row(self) -> Sequence[Scalar] | None:
         source, write = self._modify.source, self._write
-        is_one_row = isinstance(source, ValuesList) and len(source.rows) == 1 and not source.columns and source.table is None
-        if write.command != INSERT or write.conflict is not None or not is_one_row or has_query(*self._modify.values):
+        selected = _only_row(source)
+        if write.command != INSERT or write.conflict is not None or selected is None or has_query(*self._modify.values, *selected.values()):
             return None
         [action] = write.actions
         checks = [self._modify.values[each.scalar] for each in (*action.new_checks, *action.view_checks)]
         if action.view_checks or not all(map(is_immediate, checks)) or any(each.rows is not None for each in action.numbered):
             return None
-        return [self._modify.values[number] for number in action.values]
+        return [with_columns(self._modify.values[number], selected) for number in action.values]
 
     @cached_property
     def _steps(self) -> tuple[CompiledWrite, WriteSteps]:

@@ -14,11 +14,12 @@ Not here: sequences (`commands.sequences`), counters (`counts`), and advisory lo
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar
 
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineCall
@@ -86,6 +87,10 @@ class Execution(msgspec.Struct, eq=False):
     """Parameters of the next runs of an executemany."""
     reader: Reader | None = None
     """Makes the reads of its operators in place of `txn`, if it runs in lockstep with others."""
+    query: "WholeQuery | None" = None
+    """The bound form of its plan, if that calls routines and runs to its end."""
+    runs_statements: ClassVar[bool] = True
+    """False for the stand-in with which constraints and indexes call functions."""
     calls_ahead: bool = False
     """Whether users' functions may be called ahead of their rows: it is a query without other effects (`calls_ahead`)."""
 
@@ -345,8 +350,8 @@ class StatementServices(Services):
     """The services of a node, with those that take an `Execution`."""
 
     call_routine: RoutineCaller
-    call_together: Callable[[Execution, RoutineCall, Sequence[Sequence[Datum]]], Awaitable[Sequence[Sequence[Any]]]]
-    """See `dsdb.sql.routines.invoke`."""
+    call_together: Callable[..., Awaitable[Any]]
+    """See `dsdb.sql.routines.batches.query_steps`."""
     try_batch: Callable[..., Awaitable[Any]]
     """See `dsdb.sql.execute.operators.call_batches`."""
     new_frame: Callable[..., Any]

@@ -145,7 +145,7 @@ class _Computation:
     def __init__(self, function: _Function, last: tuple[Datum, ...], work: _Work, nesting: Nesting) -> None:
         self.function, self.last, self.work, self.nesting = function, last, work, nesting
         self.root = self.services = self
-        self.compile_call, self.calls_ahead = compile_call, False
+        self.compile_call, self.calls_ahead, self.runs_statements = compile_call, False, False
         self.attempt = work.pace
         self.catalog, self.session = function.catalog, function.session
         self.access = Access(function.catalog, function.session.current_user)

@@ -172,3 +172,32 @@ def test_a_migration_runs_its_new_trigger_in_batches(db: Connection) -> None:
     lines += routine_lines(db, UPDATE)
     db.execute("RESET isolation_mode")
     assert lines == [f"Routine f: {ROWS} calls in 1 batch"] * 2
+
+
+def test_many_runs_of_an_aggregate_are_one_statement(db: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk_limits, "JOINED_RUNS_MIN", ROWS)
+    db.execute("CREATE FUNCTION mean(kind int, a int) RETURNS numeric LANGUAGE sql AS 'SELECT avg(qty) FROM t WHERE kind = $1 AND id <= a'")
+    query = "SELECT mean(id % 4, id) FROM t ORDER BY id"
+    with mock.patch.object(NestedFrame, "_run", autospec=True, side_effect=NestedFrame._run) as nested:
+        found = db.execute(query).fetchall()
+    assert nested.call_count == 1
+    db.execute("SET batch_routines = off")
+    assert found == db.execute(query).fetchall()
+
+
+def test_calls_that_write_are_not_made_for_unwanted_rows(db: Connection) -> None:
+    db.execute("CREATE FUNCTION note(int) RETURNS int LANGUAGE plpgsql AS 'BEGIN INSERT INTO log (id) VALUES ($1); RETURN $1; END'")
+    assert len(db.execute("SELECT id FROM t WHERE note(id) % 2 = 0 LIMIT 10").fetchall()) == 10
+    assert one(db, "SELECT count(*) FROM log") == (20,)
+    assert routine_lines(db, "SELECT note(id) FROM t") == [f"Routine note: {ROWS} calls in 1 batch"]
+
+
+def test_a_trigger_s_query_restarts_its_statement_in_a_transaction(db: Connection) -> None:
+    add_trigger(db, "BEFORE UPDATE", "SELECT n + nextval('log_number_seq') INTO NEW.changed FROM totals WHERE id = NEW.kind")
+    add_trigger(db, "BEFORE UPDATE", "SELECT n INTO NEW.qty FROM totals WHERE id = NEW.kind", "e")
+    db.execute("SET isolation_mode = postgres; SET default_transaction_isolation = 'read committed'")
+    try:
+        assert db.execute(UPDATE).rowcount == ROWS
+    finally:
+        db.execute("RESET default_transaction_isolation; RESET isolation_mode")
+    assert one(db, "SELECT sum(qty), count(*) FROM t WHERE changed = id") == (0, ROWS)
