@@ -39,6 +39,7 @@ from dsdb.sql.ir.scalars import (
     ORDER_COMPARATORS,
     And,
     Comparator,
+    Constant,
     Or,
     Parameter,
     Scalar,
@@ -419,7 +420,9 @@ def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scala
     if not any(item.type.name is TypeName.CHAR for item in items):
         operand = without_relabelling(operand)
     operand = unordered(operand)
-    pairs = [comparable(operand, item, position) for item in items]
+    # Most long lists are of integers, which need no conversion.
+    are_integers = len(items) > 1 and operand.type.is_integer and all(type(each) is Constant and each.type.is_integer for each in items)
+    pairs = [(operand, item) if are_integers else comparable(operand, item, position) for item in items]
     if len(pairs) == 1:
         operand, items = pairs[0][0], [pairs[0][1]]
     elif any(left is not operand for left, _ in pairs):
