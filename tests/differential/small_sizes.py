@@ -99,6 +99,7 @@ def _as_for_several_nodes(*arguments: Any) -> sizes.Sizes:
 def small_bulk_limits(rows_one_by_one_max: int = 0) -> contextlib.AbstractContextManager[object]:
     """Let writes of few rows work on Arrow columns, in several batches, runs and blocks."""
     limits = {"BLOCK_ROWS_MIN": 1, "BLOCK_ROWS_MAX": BLOCK_ROWS, "GATHER_ROWS": 2 * BLOCK_ROWS, "ENTRIES_GATHERED": 2, "SPAN_BYTES": 2_000}
+    limits |= {"ENTRIES_MIN": 2 * BLOCK_ROWS, "COMMITTED_KEYS_MAX": 3 * BLOCK_ROWS}
     return mock.patch.multiple(bulk_limits, ROWS_ONE_BY_ONE_MAX=rows_one_by_one_max, LOOKED_UP_KEYS_MAX=4, **limits)
 
 

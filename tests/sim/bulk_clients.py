@@ -69,7 +69,7 @@ LEVELS = ("SERIALIZABLE", "REPEATABLE READ", "READ COMMITTED")
 def write_few_rows_as_blocks(hooks: Hooks, events: Counter[str], chance: random.Random) -> None:
     """Lower the limits of one run, and count its events."""
     limits = {"ROWS_ONE_BY_ONE_MAX": 2, "BLOCK_ROWS_MIN": chance.choice((1, 3)), "BLOCK_ROWS_MAX": chance.choice((4, 16))}
-    for name, rows in limits.items():
+    for name, rows in (limits | {"ENTRIES_MIN": 3, "COMMITTED_KEYS_MAX": 3}).items():
         hooks.wrap(bulk_limits, name, lambda _, rows=rows: rows)
     hooks.wrap(references, "ROW_BYTES_MIN", lambda _: 100)
     lower_limits(hooks, chance)

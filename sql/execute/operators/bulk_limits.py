@@ -11,6 +11,9 @@ CALLS_GATHERED = 8_192
 """Rows of a query whose calls form one batch."""
 JOINED_RUNS_MIN = 512
 """So many runs of a query in a batch of calls are worth a join."""
+ENTRIES_MIN = 8_192
+COMMITTED_KEYS_MAX = 24_576
+"""Single rows that have so many keys write their index entries as blocks, once the transaction has more keys than suit one commit."""
 LOOKED_UP_KEYS_MAX = 10_000
 """This many keys are looked up without a scan.  A transaction records these reads exactly, so writes between them are no conflict."""
 GATHER_ROWS = 65_536

@@ -32,6 +32,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.runtime.spool import Spool, SpoolPart
 from dsdb.sql.errors import SqlError, TriggeredChangeError
+from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes, write_keys
@@ -50,6 +51,7 @@ from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter
 from dsdb.storage.encoding import references
 
 with deferrable_imports():
+    from dsdb.sql.execute.writes.entry_blocks import write_entries
     from dsdb.sql.table.detaching import detach_writes
 
 _WriteLeaf: TypeAlias = "Callable[[int, pa.Table, Writing], Awaitable[None]]"
@@ -213,6 +215,8 @@ class Writing(msgspec.Struct, eq=False):
             unread = await self._check_claims(known) if self.claimed else ()
             if self.size_bytes > references.ROW_BYTES_MIN:
                 await detach_writes(self.writer.rows, self.writes)
+            if len(self.writes) >= bulk_limits.ENTRIES_MIN and self._is_large_transaction():
+                await write_entries(self.writer, self.writes, execution)
             await write_keys(iter(self.writes.items()), unread, execution)
             self.writes.clear()
             self.freed.clear()
@@ -220,6 +224,11 @@ class Writing(msgspec.Struct, eq=False):
             self.size_bytes = 0
         if self.referred:
             self._queue_referred(execution)
+
+    def _is_large_transaction(self) -> bool:
+        """Tell whether the gathered changes are likely to become intents, and no block of this write is in flight."""
+        txn = self.run.execution.txn
+        return self.changes is None and (txn.has_flushed or len(txn.buffered_writes) + len(self.writes) > bulk_limits.COMMITTED_KEYS_MAX)
 
     async def _check_claims(self, known: Collection[IndexEntries]) -> Collection[bytes]:
         """Check that the claimed keys are free.  Return those that the commit must check.  The reads of the others are recorded."""
