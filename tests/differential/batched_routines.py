@@ -107,6 +107,9 @@ class BodyGenerator:
         choices += [
             "UPDATE parents SET total = total * 2 + coalesce({qty}, 1) WHERE id = {parent}",
             "UPDATE parents SET total = total - 1 WHERE id < {parent}",
+            "UPDATE parents SET total = {id} % 3 WHERE id <= {id} % 2 + 1",
+            "UPDATE parents SET total = {parent} WHERE total <> {parent} AND id < 3",
+            "UPDATE parents SET total = (SELECT coalesce(sum(p.total), 0) % 99 + 1 FROM parents p) WHERE id = {parent}",
             f"UPDATE parents SET label = {text} WHERE id = {{parent}}",
             "INSERT INTO tags VALUES ({parent}, {id}) ON CONFLICT (item) DO UPDATE SET uses = tags.uses * 3 % 1000 + excluded.uses",
             f"INSERT INTO parted (item, body) VALUES ({{id}}, {text})",
@@ -144,6 +147,7 @@ class BodyGenerator:
         ]
         if self._is_trigger:
             assigned = [f"NEW.qty := {self.number()}", f"NEW.note := left({self.text()}, 9)", "NEW.price := NEW.price / 3", "NEW := OLD"]
+            assigned += [] if self._is_tame else ["NEW.id := NEW.id + 500"]
             choices += [f"IF TG_OP = 'UPDATE' THEN {each}; END IF" for each in assigned] * 2
             choices += ["IF TG_OP <> 'DELETE' THEN NEW.data := NEW.data || jsonb_build_object('n', n); END IF"]
         if not self._is_tame:
@@ -151,7 +155,7 @@ class BodyGenerator:
                 "IF {id} = 21 THEN RAISE EXCEPTION 'refused %', {id}; END IF",
                 "SELECT id INTO STRICT n FROM parents WHERE id > {parent} + 3",
                 "FOR i IN 1..2 LOOP n := n + i; END LOOP",
-                "GET DIAGNOSTICS n = ROW_COUNT",
+                "PERFORM FROM parents WHERE id < {parent}; GET DIAGNOSTICS n = ROW_COUNT",
                 "s := r.label",
             ]
         return self._one(*choices)
@@ -192,7 +196,7 @@ def draw_routines(chance: Random) -> list[str]:
         made.append(f"CREATE OR REPLACE FUNCTION helper_{at}(a int, b text) RETURNS int LANGUAGE plpgsql {options} AS $${body}$$")
     made += [f"DROP FUNCTION IF EXISTS fired_{at} CASCADE" for at in range(3)]
     for at in range(chance.randint(1, 3)):
-        body = BodyGenerator(chance, is_trigger=True, may_write=chance.random() < 0.8, helpers=2).body()
+        body = BodyGenerator(chance, is_trigger=True, may_write=chance.random() < 0.6, helpers=2).body()
         options = chance.choice(("", "", "", "SECURITY DEFINER SET search_path = public, pg_temp"))
         made.append(f"CREATE FUNCTION fired_{at}() RETURNS trigger LANGUAGE plpgsql {options} AS $${body}$$")
         events, when = chance.choice([("INSERT OR UPDATE OR DELETE", "")] * 3 + [("INSERT OR UPDATE", "WHEN (NEW.id % 4 <> 1)")])
@@ -204,6 +208,8 @@ def draw_routines(chance: Random) -> list[str]:
 def draw_statement(chance: Random) -> Statement:
     where = chance.choice(("", "", " WHERE id % 5 <> 2", " WHERE id + 0 > 20"))
     returning = chance.choice(("", "", "", " RETURNING id, qty, note"))
+    upserted = f"SELECT {chance.choice(('g', 'g * 7 % 53', 'g * 7 % 53', 'g % 23'))}, 1, g % 9 FROM generate_series(20, 45) g"
+    action = chance.choice(("DO NOTHING", "(id) DO UPDATE SET qty = 1", "(id) DO UPDATE SET qty = excluded.qty * 150 WHERE items.qty < 6"))
     call = f"helper_{chance.randrange(2)}(id, note)"
     new = f"SELECT g, g % 6, g % 9, g / 3.0, 'new' FROM generate_series(70, {70 + ROWS}) g"
     return chance.choice(
@@ -215,9 +221,7 @@ def draw_statement(chance: Random) -> Statement:
             Statement(f"DELETE FROM items{where}{returning}"),
             Statement("DELETE FROM parents WHERE id = 2", is_ordered=False),
             Statement(f"INSERT INTO items (id, parent, qty, price, note) {new}{returning}"),
-            Statement(
-                "INSERT INTO items (id, parent) SELECT g, 1 FROM generate_series(20, 45) g ON CONFLICT (id) DO UPDATE SET qty = 1", False
-            ),
+            *[Statement(f"INSERT INTO items (id, parent, qty) {upserted} ON CONFLICT {action}{returning}")] * 3,
             Statement("COPY items (id, parent, qty) FROM STDIN", copied="".join([f"{at}\t{at % 6}\t{at % 7}\n" for at in range(60, 90)])),
             Statement(f"SELECT id, {call} FROM items{where} ORDER BY id"),
             Statement(f"SELECT sum({call}), count(CASE WHEN id > 9 THEN {call} END) FROM items{where}", is_ordered=False),

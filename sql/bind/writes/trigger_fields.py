@@ -33,11 +33,12 @@ _WHOLE = "*"
 """Stands for all fields of a row."""
 
 
-class _FieldUse(NamedTuple):
-    """Names of fields of NEW and OLD.  The changed ones count as read too."""
+class _BodyUse(NamedTuple):
+    """Names of fields of NEW and OLD.  The changed ones count as read too.  commands: the first words of the body's SQL statements."""
 
     read: set[str]
     changed: set[str]
+    commands: set[str]
 
 
 def read_by_triggers(bound: BoundTriggers) -> set[int]:
@@ -62,33 +63,40 @@ def changed_by_triggers(bound: BoundTriggers) -> set[int]:
     return _positions({name for each in fired for name in _use_of(each).changed}, bound.table)
 
 
+def is_followed_by_writes(bound: BoundTriggers) -> bool:
+    """Tell whether an AFTER trigger is likely to write."""
+    fired = [each for each in bound.triggers if each.descriptor.timing == AFTER]
+    return any(not _use_of(each).commands.isdisjoint(("insert", "update", "delete", "merge")) for each in fired)
+
+
 def _positions(names: set[str], table: TableDescriptor) -> set[int]:
     """Return all positions if a name is no stored column.  It may be the name of a function of the row."""
     positions = {column.name: at for at, column in enumerate(table.columns) if not (column.hidden or column.is_virtual)}
     return {positions[name] for name in names} if _WHOLE not in names and names <= positions.keys() else set(range(len(table.columns)))
 
 
-def _use_of(trigger: BoundTrigger) -> _FieldUse:
+def _use_of(trigger: BoundTrigger) -> _BodyUse:
     if trigger.call is not None and (routine := trigger.call.routine).language == "plpgsql" and len(routine.body) <= BODY_CHARS_MAX:
         with suppress(SqlError, RecursionError):
             return _use_in_body(routine.body)
-    return _FieldUse({_WHOLE}, {_WHOLE})
+    return _BodyUse({_WHOLE}, {_WHOLE}, set())
 
 
 @lru_cache(maxsize=BODIES_MAX)
-def _use_in_body(body: str) -> _FieldUse:
-    use = _FieldUse(set(), set())
+def _use_in_body(body: str) -> _BodyUse:
+    use = _BodyUse(set(), set(), set())
     _visit(parse_program(body), "", use)
     use.read.update(use.changed)
     return use
 
 
-def _visit(node: object, role: str, use: _FieldUse) -> None:
+def _visit(node: object, role: str, use: _BodyUse) -> None:
     """Note the fields in a part of a body.  role: the attribute of its parent that holds it."""
     match node:
         case syntax.Name():  # outside SQL, a name is a target or a declaration
             use.changed.update(_fields([node.parts]))
         case syntax.Sql():
+            use.commands.update(node.text.lower().split()[:1] if role == "query" else ())
             use.read.update(_fields(_names_in(node.text if role == "query" else f"SELECT {node.text}")))
         case syntax.Call():  # a procedure may assign its arguments
             use.changed.update(_fields(_names_in(node.query.text)))

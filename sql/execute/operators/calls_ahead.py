@@ -15,7 +15,7 @@ Invariants:
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -39,6 +39,9 @@ from dsdb.sql.session.state.attempt import Nesting, OutOfStepError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.wanted_columns import WantedColumns
+
+if TYPE_CHECKING:
+    from dsdb.sql.execute.operators.call_batches import BusyTable
 
 STEPS_PER_CALL_MAX = 32
 """Statements and turns of loops for each call of a batch.  A function that polls a table must get to a new snapshot."""
@@ -78,6 +81,11 @@ class SharedCalls(msgspec.Struct, eq=False):
         if len(rows) < bulk_limits.CALLS_MIN or not execution.runs_statements or (self.is_volatile and not self.are_alone(execution)):
             return None
         found: Sequence[Row] | None = await execution.services.call_together(self, rows, run, is_each_wanted=is_each_wanted)
+        return found
+
+    async def apart_from(self, busy: "BusyTable", rows: Sequence[Row], run: Run) -> Sequence[Row] | None:
+        """Do the same for calls without effects, between which the statement writes a table."""
+        found: Sequence[Row] | None = await run.execution.services.call_together(self, rows, run, is_each_wanted=False, busy=busy)
         return found
 
 

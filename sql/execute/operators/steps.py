@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
-from dsdb.sql.execute.operators.calls_ahead import CallsAhead, called_routines, gather_calls, shared_calls
+from dsdb.sql.execute.operators.calls_ahead import CallsAhead, SharedCalls, called_routines, gather_calls, shared_calls
 from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, has_effects
 from dsdb.sql.execute.operators.long_values import long_values_test, may_lengthen, next_batch_size
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline, Write
@@ -59,6 +59,11 @@ def _for_one_row(step: Keep | Compute, columns: Sequence[str], compile_: Compile
     source.line("return row" if isinstance(step, Keep) else f"return {'row + ' * step.keeps_row}{writer.row(step.scalars)}")
     evaluate: Awaited = source.function()
     return evaluate
+
+
+def calls_of(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) -> SharedCalls | None:
+    """Compile a step that only waits for routines whose calls can run together; None for any other."""
+    return shared_calls(step, columns, _for_one_row(step, columns, compile_)) if called_routines(step.scalars) else None
 
 
 def _awaiting(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) -> Step:
@@ -170,10 +175,8 @@ def write_through(
     step: Keep | Compute, source: Operator, columns: Sequence[str], write: Write, pipeline: Pipeline, flow: Flow, *, is_lazy: bool = False
 ) -> None:
     """Write some rows of an operator, and a step after them.  A step that calls routines gathers its rows, for large batches of calls."""
-    compile_, calls = pipeline.compile, None
-    if not source.estimate.is_single and called_routines(step.scalars):
-        calls = shared_calls(step, columns, _for_one_row(step, columns, compile_))
-    if calls is None:
+    compile_ = pipeline.compile
+    if source.estimate.is_single or (calls := calls_of(step, columns, compile_)) is None:
         write(pipeline, through(step, columns, pipeline, flow, is_lazy=is_lazy))
         return
 

@@ -34,6 +34,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.duckdb_runs import row_parts, table_of
+from dsdb.sql.execute.operators.expressions import has_effects
 from dsdb.sql.execute.operators.long_values import may_widen
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import ALL, Run, with_counted
@@ -51,6 +52,7 @@ from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import SLICE_VALUES, slices
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.table_rows import Row
@@ -59,6 +61,7 @@ from dsdb.storage.datum import Kind
 from dsdb.storage.python_source import Source
 
 with deferrable_imports():
+    from dsdb.sql.bind.writes.trigger_fields import is_followed_by_writes
     from dsdb.sql.execute.writes.on_conflict import OnConflict, RoutedConflict
 
 ROW_COUNT = object()
@@ -67,6 +70,8 @@ _TOUCHED = object()
 """There too: `Writing.touched`, if the statement has several writes."""
 BATCH_ROWS = 2_048
 """Tuples whose BEFORE triggers are tried as one batch."""
+RESTARTED_ROWS_MAX = 100
+"""To write so many rows twice costs little."""
 _NO_ACTION = -1
 
 _WriteSlice: TypeAlias = Callable[[Sequence[Row], Run, Writing], Awaitable[None]]
@@ -97,6 +102,18 @@ def _leaves_rows_alone(mutate: Mutate) -> bool:
     return mutate.write.command == MERGE and all(map(is_immediate, conditions))
 
 
+def _calls_only_in_values(mutate: Mutate) -> bool:
+    """Tell whether a plain write calls volatile functions in its values, and has no other effects between its rows."""
+    write = mutate.write
+    if not mutate.calls_volatile or mutate.is_streamed or write.is_ordered or write.command not in (INSERT, UPDATE):
+        return False
+    if write.conflict is not None or write.partitions is not None or write.table_rules or write.table.is_view or mutate.has_siblings:
+        return False
+    values = set(write.actions[0].values)
+    others = [scalar for number, scalar in enumerate(mutate.scalars) if number not in values]
+    return has_effects([mutate.scalars[number] for number in values]) and not has_effects(others)
+
+
 class _Mutation:
     def __init__(self, mutate: Mutate, compile_: Compiler) -> None:
         self._mutate, self._write = mutate, (write := mutate.write)
@@ -106,6 +123,7 @@ class _Mutation:
             compile_,
             shares_table=mutate.shares_table,
             calls_volatile=mutate.calls_volatile,
+            calls_only_in_values=_calls_only_in_values(mutate),
             keeps_order=write.conflict is None,
         )
         self._compiled, self._given = compiled, (given := tuple(map(ResultColumn, mutate.source.columns, mutate.source_types)))
@@ -125,7 +143,10 @@ class _Mutation:
         self._width = len(write.names)
         is_plain = write.command != MERGE and write.conflict is None and not (write.is_ordered or mutate.shares_table)
         self._batched = self._actions[0].steps.batched if is_plain and self._is_row_by_row else None
-        """Its steps for batches of rows, if it has BEFORE triggers."""
+        """Its steps for batches of rows, if it has BEFORE triggers or calls volatile functions."""
+        has_batches = isinstance(self._conflict, OnConflict) and self._is_row_by_row and self._conflict.has_batches
+        is_in_order = write.is_ordered or write.table_rules or mutate.shares_table or mutate.is_streamed
+        self._tries_upserts = has_batches and not is_in_order and not has_effects(mutate.scalars)
         self._may_skip = not (write.may_repeat_rows or write.is_returning)
         """Whether the triggers of a batch may skip rows."""
         if self._batched is not None and self._batched.has_columns and not self._is_at_once:
@@ -219,6 +240,7 @@ class _Mutation:
             await source.stream(writing.run, take, ALL)
             return
         found, columns = await source.read(writing.run), self._given
+        self._restart_early(len(found), writing.run.execution)
         # New rows that are tuples already can go with the commit, where blocks would need requests of their own.
         is_many = len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and (isinstance(found, pa.Table) or not self._only_inserts)
         is_many = is_many or (isinstance(found, pa.Table) and is_large(found))
@@ -242,15 +264,33 @@ class _Mutation:
                     if not self._is_at_once:
                         await self._store(writing)
 
+    def _restart_early(self, count: int, execution: Execution) -> None:
+        """Raise TxnBlockNeededError before many rows are written, if the first write of a trigger would raise it afterwards."""
+        session, triggers = execution.session, self._write.triggers
+        may_restart = session.transaction is None and not session.inputs.is_spent
+        if may_restart and count > RESTARTED_ROWS_MAX and triggers is not None and is_followed_by_writes(triggers):
+            raise TxnBlockNeededError
+
     async def _by_rows(self, write: _WriteSlice, rows: Sequence[Row], writing: Writing) -> None:
         if self._is_at_once and len(rows) > 1:
             writing.held = with_counted(writing.held, rows, "the rows to change need")
-        if self._batched is None or len(rows) < bulk_limits.CALLS_MIN:
+        if (self._batched is None and not self._tries_upserts) or len(rows) < bulk_limits.CALLS_MIN:
             await self._in_slices(write, rows, writing)
             return
         for begin in range(0, len(rows), BATCH_ROWS):
-            if not await self._try_batch(self._batched, part := rows[begin : begin + BATCH_ROWS], writing):
+            part = rows[begin : begin + BATCH_ROWS]
+            if not await (self._try_upserts(part, writing) if self._batched is None else self._try_batch(self._batched, part, writing)):
                 await self._in_slices(write, part, writing)
+
+    async def _try_upserts(self, rows: Sequence[Row], writing: Writing) -> bool:
+        """Do what `_try_batch` does, with ON CONFLICT."""
+        assert isinstance(self._conflict, OnConflict), "see `_tries_upserts`"
+        if (written := await self._conflict.try_batch(rows, writing)) is None:
+            return False
+        writing.source_rows += len(rows)
+        if self._write.is_returning:
+            writing.give_back(written)
+        return True
 
     async def _try_batch(self, steps: BatchedSteps, rows: Sequence[Row], writing: Writing) -> bool:
         """Write rows whose BEFORE triggers run as one batch.  Return False, without any effect, if each row must go alone."""

@@ -8,15 +8,16 @@ For DO NOTHING, EXCLUDE constraints can be arbiters too (`exclusions`).
 
 Invariants:
 - Proposed rows are handled one after the other, each as if the earlier ones were stored.
-- With BEFORE triggers for rows, which may change any key, the caller gives one row at a time.
+- With BEFORE triggers for rows, which may change any key, the caller gives one row at a time, unless they can run as batches
+  without effects (`try_batch`).
 - DO UPDATE changes no row twice in a statement: 21000.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from functools import reduce
+from functools import partial, reduce
 from itertools import chain, groupby
 from operator import ior, itemgetter
-from typing import TypeAlias
+from typing import Any, TypeAlias
 from weakref import WeakKeyDictionary
 
 from dsdb.scheduler import turn
@@ -26,7 +27,7 @@ from dsdb.sql.execute.operators.matching_rows import lock_ahead
 from dsdb.sql.execute.writes.exclusions import ExclusionArbiter
 from dsdb.sql.execute.writes.routing import Leaf, Leaves, check_stays, stays, within_bounds
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
-from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
+from dsdb.sql.execute.writes.step_forms import Leeway, Phase, WriteSteps, on_trial
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import compile_scalar
@@ -83,6 +84,7 @@ class OnConflict:
         both = [*compiled.columns, *[ResultColumn(name, each.type) for name, each in zip(excluded, compiled.columns)]]
         self.update = None if update is None else compiled.steps(update, both)
         self.condition = compiled.condition(update or write.actions[0], both)
+        self._update_takes_numbers = update is not None and bool(update.numbered)
         self._update_rows = None if self.update is None else self.update.rows
         self._wanted, self._decode = write.target.rows.carrying(write.target.rows.detachable if update is None else write.carried)
         self._keys_of = _key_finder(self.arbiters)
@@ -93,6 +95,67 @@ class OnConflict:
         self.has_columns = is_in_any_order and not self._exclusions and (self.update is None or self.update.has_columns)
         self._moves_keys = write.writer.moves_keys(compiled.positions)
         self._listed_keys = _listed_keys(mutate) if mutate and update is not None and self._is_by_primary else []
+
+    @property
+    def has_batches(self) -> bool:
+        """Whether `try_batch` can run.  An update may not change the keys by which later rows find their conflicts."""
+        steps = [self.propose, *filter(None, [self.update])]
+        is_plain = not (self._moves_keys or self._update_takes_numbers or self._exclusions or self.insert.is_row_by_row)
+        return is_plain and all(each.batched is not None or not each.is_row_by_row for each in steps)
+
+    async def try_batch(self, rows: Sequence[Row], writing: Writing) -> list[Row] | None:
+        """Do what `propose` and `write` do, if the BEFORE triggers have no effects.  Otherwise do nothing, and return None."""
+        await writing.store()
+        if (decided := await on_trial(partial(self._decide, rows, writing), writing)) is None:
+            return None
+        written, versions = list[Row](), self.compiled.write.versions
+        update = self.update if self.update is None or self.update.batched is None else self.update.batched.after
+        # AFTER triggers and errors follow the order of the rows.
+        for is_new, same in groupby(decided, lambda pair: pair[0] is None):
+            olds, news = zip(*same)
+            if is_new:
+                made = await self.insert.all_rows((), news, writing)
+                written += [row + versions(INSERT, (), row) for row in made]
+            else:
+                assert update is not None, "it has updated"
+                made = await update.all_rows(olds, news, writing)
+                written += [row + versions(UPDATE, old, row) for old, row in zip(olds, made)]
+            writing.touched.update(map(self._target.rows.key, made))
+        await writing.store(known=self.arbiters)
+        return written
+
+    async def _decide(self, rows: Sequence[Row], writing: Writing) -> list[tuple[Any, Row]] | None:
+        """Return the old row, if any, and the new one of each row to write; None if rows share a key, or a batch fails."""
+        leeway = Leeway(skips=False, writes=False)
+        if (batched := self.propose.batched) is None:
+            proposed = await self.propose.all_rows((), rows, writing)
+        elif (begun := await batched.begin((), rows, writing, leeway)) is None:
+            return None
+        else:
+            proposed = await batched.after.all_rows(*begun, writing)
+        keys = list(map(self._keys_of, proposed))
+        owners, existing = await self._existing(keys, writing)
+        found = [next(filter(None, map(owners.get, own)), None) for own in keys]
+        if len(set(chain(*keys))) < sum(map(len, keys)):
+            return None
+        if self.update is None:
+            return [(None, row) for row, owner in zip(proposed, found) if owner is None]
+        met = [owner for owner in found if owner is not None]
+        if len(set(met)) < len(met) or any(owner in writing.touched or owner in writing.touched.spilled for owner in met):
+            return None
+        pairs = {at: existing[owner] + row for at, (row, owner) in enumerate(zip(proposed, found)) if owner is not None}
+        taken = set(map(id, (await self.condition.split(list(pairs.values()), writing.run))[0]))
+        pairs = {at: both for at, both in pairs.items() if id(both) in taken}
+        olds, news = [both[: self._width] for both in pairs.values()], list(pairs.values())
+        if news and self.update.batched is not None:
+            if (begun := await self.update.batched.begin(olds, news, writing, leeway)) is None:
+                return None
+            news, key_of = list(begun[1]), self._target.rows.key
+            if any(key_of(old) != key_of(new) or self._keys_of(old) != self._keys_of(new) for old, new in zip(olds, news)):
+                return None
+        decided: dict[int, tuple[Any, Row]] = {at: (None, proposed[at]) for at, owner in enumerate(found) if owner is None}
+        decided |= zip(pairs, zip(olds, news))
+        return [decided[at] for at in sorted(decided)]
 
     async def lock_ahead(self, execution: Execution) -> None:
         """Lock the rows at the primary keys that this run and the next ones propose, as far as VALUES gives them."""

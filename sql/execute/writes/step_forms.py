@@ -16,7 +16,7 @@ import enum
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
-from functools import cached_property
+from functools import cached_property, partial
 from typing import NamedTuple, TypeAlias, TypeVar
 
 import numpy as np
@@ -26,13 +26,13 @@ import pyarrow as pa
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.calls_ahead import called_routines
+from dsdb.sql.execute.operators.calls_ahead import SharedCalls, called_routines
 from dsdb.sql.execute.operators.expressions import has_effects
 from dsdb.sql.execute.operators.long_values import long_values_test
 from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.row_loops import positions_of
+from dsdb.sql.execute.operators.row_loops import Compute, positions_of
 from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.execute.operators.steps import Step, projecting
+from dsdb.sql.execute.operators.steps import Step, calls_of, projecting
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.relational import own_nodes
@@ -172,53 +172,75 @@ class ColumnStep(WriteStep, ABC):
         """Do what the row form does, for an Arrow batch."""
 
 
+class Leeway(NamedTuple):
+    """What the routines of a `BatchStep` may do.  skips: drop rows; writes: change other tables, or take numbers from sequences."""
+
+    skips: bool = True
+    writes: bool = True
+
+
 class BatchStep(WriteStep, ABC):
     """A step that `is_row_by_row`, but can try a batch of rows."""
 
     is_row_by_row = True
 
     @abstractmethod
-    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, *, may_skip: bool) -> tuple[Rows, Rows] | None:
+    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, leeway: Leeway) -> tuple[Rows, Rows] | None:
         """Return the old rows and the results of those that it does not skip; None, without any effect, if each must go alone."""
 
+
+class ColumnBatchStep(BatchStep, ABC):
+    """Such a step with a column form."""
+
     @abstractmethod
-    async def try_columns(self, olds: Batch | None, rows: Batch, writing: Writing, *, may_skip: bool) -> tuple[Batch | None, Batch] | None:
-        """Do the same for an Arrow batch."""
+    async def try_columns(self, olds: Batch | None, rows: Batch, writing: Writing, leeway: Leeway) -> tuple[Batch | None, Batch] | None:
+        """Do what `try_rows` does, for an Arrow batch."""
 
 
 class BatchedSteps(NamedTuple):
-    """Steps of which only one is row by row.  Each method returns None, without any effect, if each row must take all steps alone."""
+    """Steps of which only `BatchStep`s are row by row.  tried: each of these, with the repeatable steps before it.
 
-    before: "WriteSteps"
-    step: BatchStep
+    Each method returns None, without any effect, if each row must take all steps alone.
+    """
+
+    tried: "Sequence[tuple[WriteSteps, BatchStep]]"
     after: "WriteSteps"
 
     @property
     def has_columns(self) -> bool:
         """Whether `columns` can run."""
-        return self.before.has_columns and self.after.has_columns
+        [(before, step), *others] = self.tried
+        return not others and isinstance(step, ColumnBatchStep) and before.has_columns and self.after.has_columns
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing, *, may_skip: bool = True) -> Rows | None:
         """Run the row forms for any number of rows."""
-
-        async def begin() -> tuple[Rows, Rows] | None:
-            return await self.step.try_rows(olds, await self.before.all_rows(olds, rows, writing), writing, may_skip=may_skip)
-
-        found = await _on_trial(begin, writing) if len(rows) >= bulk_limits.CALLS_MIN else None
+        # The routines of one step might see what those of another write.
+        begin = partial(self.begin, olds, rows, writing, Leeway(may_skip, writes=len(self.tried) == 1))
+        found = await on_trial(begin, writing) if len(rows) >= bulk_limits.CALLS_MIN else None
         return None if found is None else await self.after.all_rows(*found, writing)
+
+    async def begin(self, olds: Rows, rows: Rows, writing: Writing, leeway: Leeway) -> tuple[Rows, Rows] | None:
+        """Run the steps that precede `after`.  The caller does that `on_trial`."""
+        for before, step in self.tried:
+            if (found := await step.try_rows(olds, await before.all_rows(olds, rows, writing), writing, leeway)) is None:
+                return None
+            olds, rows = found
+        return olds, rows
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing, *, may_skip: bool = True) -> Batch | None:
         """Run the column forms."""
+        [(before, step)] = self.tried
+        assert isinstance(step, ColumnBatchStep), "see `has_columns`"
 
         async def begin() -> tuple[Batch | None, Batch] | None:
-            return await self.step.try_columns(olds, await self.before.columns(olds, rows, writing), writing, may_skip=may_skip)
+            return await step.try_columns(olds, await before.columns(olds, rows, writing), writing, Leeway(may_skip))
 
-        if (found := await _on_trial(begin, writing)) is None:
+        if (found := await on_trial(begin, writing)) is None:
             return None
         return await self.after.columns(*found, writing) if found[1].num_rows else found[1]
 
 
-async def _on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) -> T | None:
+async def on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) -> T | None:
     """Do work that has no effects if it returns None.  The same holds after an error, which an earlier row's trigger may precede."""
     if writing.is_disturbed:
         return None
@@ -247,12 +269,15 @@ class WriteSteps:
 
     @cached_property
     def batched(self) -> BatchedSteps | None:
-        """The same steps for batches of rows, if only a `BatchStep` keeps the rows apart."""
-        places = [at for at, step in enumerate(self.steps) if step.is_row_by_row]
-        if len(places) != 1 or not isinstance(step := self.steps[places[0]], BatchStep):
-            return None
-        before, after = [WriteSteps(part, has_olds=self._has_olds) for part in (self._listed[: places[0]], self._listed[places[0] + 1 :])]
-        return BatchedSteps(before, step, after) if all(each.is_repeatable for each in before.steps) else None
+        """The same steps for batches of rows, if only `BatchStep`s keep the rows apart."""
+        tried, begin = list[tuple[WriteSteps, BatchStep]](), 0
+        for at in [at for at, step in enumerate(self.steps) if step.is_row_by_row]:
+            before, step = WriteSteps(self._listed[begin:at], has_olds=self._has_olds), self.steps[at]
+            if not isinstance(step, BatchStep) or not all(each.is_repeatable for each in before.steps):
+                return None
+            tried.append((before, step))
+            begin = at + 1
+        return BatchedSteps(tried, WriteSteps(self._listed[begin:], has_olds=self._has_olds)) if tried else None
 
     def cut(self, phase: Phase) -> "tuple[WriteSteps, WriteSteps]":
         """Return the steps before a phase, and the others."""
@@ -333,6 +358,11 @@ class Scalars:
     def of_rows(self) -> Step:
         """Returns their values for each of some rows."""
         return projecting(self.nodes, [each.name for each in self._columns], self._compile)
+
+    @cached_property
+    def calls(self) -> SharedCalls | None:
+        """Their calls of routines, if these can run as a batch."""
+        return calls_of(Compute(self.nodes), [each.name for each in self._columns], self._compile)
 
     @cached_property
     def _values(self) -> ColumnValues:

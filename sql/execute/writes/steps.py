@@ -30,7 +30,20 @@ from dsdb.sql.execute.operators.long_values import needs_thread
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.routing import Leaves, Route, descended, within_bounds
-from dsdb.sql.execute.writes.step_forms import Batch, BatchStep, ColumnStep, Condition, Phase, RowCode, Rows, Scalars, WriteStep, WriteSteps
+from dsdb.sql.execute.writes.step_forms import (
+    Batch,
+    BatchStep,
+    ColumnBatchStep,
+    ColumnStep,
+    Condition,
+    Leeway,
+    Phase,
+    RowCode,
+    Rows,
+    Scalars,
+    WriteStep,
+    WriteSteps,
+)
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.scalars import Scalar
@@ -51,7 +64,7 @@ with deferrable_imports():
     import pyarrow.compute as pc
 
     from dsdb.sql.bind.writes.trigger_fields import changed_by_triggers
-    from dsdb.sql.execute.operators.call_batches import BusyTable
+    from dsdb.sql.execute.operators.call_batches import Allowed, BusyTable
     from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
     from dsdb.sql.execute.writes.column_values import ColumnValues
     from dsdb.sql.execute.writes.referring_rows import checking_lock
@@ -66,7 +79,8 @@ class CompiledWrite:
     """The context that the actions of a write share.
 
     scalars: those that it refers to by number; shares_table, calls_volatile: as of `Mutate`; keeps_order: its source gives the column forms
-    the rows in the same order as the row forms, which triggers can see.
+    the rows in the same order as the row forms, which triggers can see; calls_only_in_values: only the values of its one
+    action call volatile functions between its rows.
     """
 
     def __init__(
@@ -77,10 +91,12 @@ class CompiledWrite:
         *,
         shares_table: bool = False,
         calls_volatile: bool = False,
+        calls_only_in_values: bool = False,
         keeps_order: bool = False,
     ) -> None:
         self.write, self._scalars, self._compile, self._keeps_order = write, scalars, compile_, keeps_order
         self._shares_table, self._calls_volatile = shares_table, calls_volatile
+        self._calls_only_in_values = calls_only_in_values
         self.leaves = None if write.partitions is None else Leaves(write, write.partitions, self._of_leaf)
         self.triggers = compile_triggers(write.triggers)
         self.columns = [ResultColumn(name, column.type) for name, column in zip(write.names, write.table.columns)]
@@ -125,7 +141,8 @@ class CompiledWrite:
         for check in action.old_checks:
             yield Phase.PROPOSE, _Require(self.scalars([check.scalar], given), check.error)
         if command != DELETE:
-            yield Phase.PROPOSE, _Assign(self.scalars(action.values, given), action, write.target.rows)
+            assign = _CallingAssign if self._calls_only_in_values else _Assign
+            yield Phase.PROPOSE, assign(self.scalars(action.values, given), action, write.target.rows)
         rules = ApplyRules(write, action, self._of_rule) if write.table_rules else None
         if rules is not None and not rules.needs_numbers:
             yield Phase.PROPOSE, rules
@@ -171,7 +188,7 @@ class CompiledWrite:
         indexes = [index for index in write.writer.secondary if command != UPDATE or index.moved_by(changeable)]
         for index in indexes:
             yield Phase.STORE, _StoreEntries(write.writer, index, command, self.positions, changeable)
-        if self._shares_table or self._calls_volatile:
+        if self._shares_table or (self._calls_volatile and not self._calls_only_in_values):
             yield Phase.STORE, _Show(command, to_writes=self._shares_table, to_functions=self._calls_volatile)
         # Constraints between rows hold at the end of the statement, so their steps only queue keys.
         if write.writer.references is not None and (command != INSERT or write.table.foreign_keys):
@@ -217,6 +234,26 @@ class _Assign(ColumnStep):
         return table_batch(self._table, arrays if olds is None else self._pick([*olds.columns, *arrays]))
 
 
+class _CallingAssign(_Assign, BatchStep):
+    """Does the same with volatile functions, which must see the earlier rows."""
+
+    has_columns = False
+
+    def __init__(self, values: Scalars, action: Action, table: TableRows) -> None:
+        super().__init__(values, action, table)
+        self._busy = _busy_table(table, action)
+
+    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, leeway: Leeway) -> tuple[Rows, Rows] | None:
+        calls = self._values.calls
+        if calls is None or (found := await calls.apart_from(self._busy, rows, writing.run)) is None:
+            return None
+        return olds, found if self._inserts else [self._pick(old + values) for old, values in zip(olds, found)]
+
+
+def _busy_table(table: TableRows, action: Action) -> "BusyTable":
+    return BusyTable(table.table, {each.sequence.sequence_id for each in action.numbered})
+
+
 class _Number(ColumnStep):
     """Sets a column to the next values of its sequence."""
 
@@ -259,31 +296,35 @@ class _BeforeTriggers(WriteStep):
         return () if kept is None else rows if deletes else (kept,)
 
 
-class _BatchedTriggers(_BeforeTriggers, BatchStep):
+class _BatchedTriggers(_BeforeTriggers, ColumnBatchStep):
     """Does the same, and can try many rows at once."""
 
     def __init__(self, triggers: TableTriggers, action: Action, table: TableRows) -> None:
         super().__init__(triggers, action.command)
         self._rows = table
-        self._busy = BusyTable(table.table, {each.sequence.sequence_id for each in action.numbered})
+        self._busy = _busy_table(table, action)
 
-    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, *, may_skip: bool) -> tuple[Rows, Rows] | None:
+    def _fire(self, changed: "ChangedRows", writing: Writing, leeway: Leeway) -> "Awaitable[ChangedRows | None]":
+        allowed = Allowed(writes=leeway.writes, notices=False, busy=self._busy)
+        return fire_before(self._triggers, self._command, changed, writing.run.execution, allowed, may_skip=leeway.skips)
+
+    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, leeway: Leeway) -> tuple[Rows, Rows] | None:
         table, deletes = self._triggers.table, self._command == DELETE
         changed = ChangedRows(np.arange(len(rows)), columns_of_rows(table, olds), () if deletes else columns_of_rows(table, rows))
-        kept = await fire_before(self._triggers, self._command, changed, writing.run.execution, self._busy, may_skip=may_skip)
+        kept = await self._fire(changed, writing, leeway)
         if kept is None:
             return None
         places = kept.order.tolist()
         news = [rows[at] for at in places] if deletes else list(zip(*[each.items() for each in kept.news]))
         return [olds[at] for at in places] if olds else (), news
 
-    async def try_columns(self, olds: Batch | None, rows: Batch, writing: Writing, *, may_skip: bool) -> tuple[Batch | None, Batch] | None:
+    async def try_columns(self, olds: Batch | None, rows: Batch, writing: Writing, leeway: Leeway) -> tuple[Batch | None, Batch] | None:
         table, deletes = self._triggers.table, self._command == DELETE
         if writing.changes is not None:
             await writing.changes.wait_for_blocks()
         old_columns, new_columns = [columns_of_arrays(table, () if each is None else each.columns) for each in (olds, rows)]
         changed = ChangedRows(np.arange(rows.num_rows), old_columns, () if deletes else new_columns)
-        kept = await fire_before(self._triggers, self._command, changed, writing.run.execution, self._busy, may_skip=may_skip)
+        kept = await self._fire(changed, writing, leeway)
         if kept is None:
             return None
         if len(kept.order) < rows.num_rows:

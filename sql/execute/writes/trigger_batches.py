@@ -22,7 +22,7 @@ from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.call_batches import Allowed, BusyTable, CallBatch, Returned, try_batch
+from dsdb.sql.execute.operators.call_batches import Allowed, CallBatch, Returned, try_batch
 from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_values
 from dsdb.sql.execute.operators.duckdb_runs import row_parts
 from dsdb.sql.execute.operators.run import begin_run
@@ -102,7 +102,7 @@ def _names(triggers: Iterable[Trigger]) -> list[str]:
 
 
 async def fire_before(
-    triggers: TableTriggers, command: str, rows: ChangedRows, execution: Execution, busy: BusyTable, *, may_skip: bool
+    triggers: TableTriggers, command: str, rows: ChangedRows, execution: Execution, allowed: Allowed, *, may_skip: bool
 ) -> ChangedRows | None:
     """Fire the BEFORE or INSTEAD OF triggers.  Return the rows to write or delete; None if each must go alone."""
 
@@ -114,7 +114,7 @@ async def fire_before(
             raise OutOfStepError("a trigger skips rows of a join, or of a statement with RETURNING")
         return left
 
-    return await try_batch(execution, _names(triggers.before_row[command]), work, Allowed(notices=False, busy=busy))
+    return await try_batch(execution, _names(triggers.before_row[command]), work, allowed)
 
 
 async def _through(trigger: Trigger, rows: ChangedRows, batch: CallBatch, execution: Execution) -> ChangedRows:

@@ -2,7 +2,8 @@
 
 Invariants:
 - Stable functions have no effects, and all see the statement's snapshot.  So their calls may be batched wherever they stand.
-- Volatile functions are batched only if the statement has no other effects (`SharedCalls.are_alone`).
+- Volatile functions are batched only if the statement has no other effects (`SharedCalls.are_alone`), or if they have none themselves, and
+  do not use the table that it writes.
 - Calls write only if the statement is sure to make them all.  They send no notices, because an error in a later step may precede these.
 """
 
@@ -12,7 +13,7 @@ from operator import add
 import numpy as np
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.execute.operators.call_batches import Allowed, try_batch
+from dsdb.sql.execute.operators.call_batches import Allowed, BusyTable, try_batch
 from dsdb.sql.execute.operators.call_values import CallValues
 from dsdb.sql.execute.operators.calls_ahead import SharedCalls
 from dsdb.sql.execute.operators.long_values import note_long_values
@@ -26,7 +27,9 @@ from dsdb.sql.routines.batches.formulas import Formulas
 from dsdb.sql.table.table_rows import Row
 
 
-async def call_together(calls: SharedCalls, rows: Sequence[Row], run: Run, *, is_each_wanted: bool) -> Sequence[Row] | None:
+async def call_together(
+    calls: SharedCalls, rows: Sequence[Row], run: Run, *, is_each_wanted: bool, busy: BusyTable | None = None
+) -> Sequence[Row] | None:
     """Return the rows that a step makes of some rows; None, without any effect, if it must take them in another way."""
     execution, step = run.execution, calls.step
     query = execution.query
@@ -42,7 +45,7 @@ async def call_together(calls: SharedCalls, rows: Sequence[Row], run: Run, *, is
         return await formulas.of(columns, batch, np.arange(len(rows)), lambda: run)
 
     names = list(dict.fromkeys([each.name for each in calls.routines]))
-    if (found := await try_batch(execution, names, work, Allowed(writes=may_write, notices=False))) is None:
+    if (found := await try_batch(execution, names, work, Allowed(writes=may_write, notices=False, busy=busy))) is None:
         return None
     if isinstance(step, Keep):
         return [rows[at] for at in np.flatnonzero(found[0].truths()).tolist()]

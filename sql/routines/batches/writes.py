@@ -1,7 +1,8 @@
 """The writes of a batch of calls.  They wait until its trial has ended, and are then made table by table, in the order of the calls.
 
     INSERT of one row, by any statements        the trial computes the values ─▶ one INSERT of all rows, by columns if they are many
-    any other write                             its runs follow each other in one statement, as those of executemany do
+    any other write                             its runs follow each other in one statement, as those of executemany do;
+                                                of equal runs of an idempotent UPDATE only the last is made
 
 Invariants:
 - Only writes whose effects are all known can wait: their tables have no triggers, rules or actions of foreign keys.
@@ -30,9 +31,9 @@ from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.step_forms import WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
-from dsdb.sql.ir.relational import Derived, Relational, Select, ValuesList, own_nodes
-from dsdb.sql.ir.rewriting import has_query, with_columns
-from dsdb.sql.ir.scalars import AggregateCall, Scalar
+from dsdb.sql.ir.relational import Derived, Modify, Relational, Select, ValuesList, own_nodes
+from dsdb.sql.ir.rewriting import column_names, has_query, relations_in, with_columns
+from dsdb.sql.ir.scalars import AggregateCall, Scalar, column_of
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.routines.frame import Frame
@@ -52,6 +53,21 @@ def _only_row(source: Relational) -> Mapping[str, Scalar] | None:
     if not isinstance(query, Select) or not is_plain or any(isinstance(node, AggregateCall) for node in own_nodes(*query.values)):
         return None
     return dict(query.outputs)
+
+
+def _is_idempotent(query: WholeQuery, modify: Modify, changed: Set[int]) -> bool:
+    """Tell whether an UPDATE reads none of the columns that it changes, and whether no other row's constraint can see these."""
+    write, scalars = write_of(modify), [*modify.values, *[each for source in query.sources for each in source.scalars()]]
+    if query.effects.has_volatile or write.writer.moves_keys(changed) or any(each.is_exclusive for each in write.writer.secondary):
+        return False
+    referring = {column_id for key in write.table.foreign_keys for column_id in key.columns}
+    if any(write.table.columns[at].column_id in referring for at in changed):
+        return False
+    for node in relations_in(modify.source):
+        passed = [each.value for each in node.outputs if column_of(each.value) == each.name] if isinstance(node, Select) else []
+        scalars += [each for each in node.scalars() if not any(each is own for own in passed)]
+    is_read_once = [table.table_id for table in query.effects.reads].count(write.table.table_id) == 1
+    return is_read_once and column_names(scalars).isdisjoint([write.names[at] for at in changed])
 
 
 class WaitingWrite:
@@ -75,6 +91,8 @@ class WaitingWrite:
             loses_keys = (write.deletes or bool(changed)) and any(each.referenced_by for each in members)
         if loses_keys:
             raise OutOfStepError(f'changes keys of "{write.table.name}" that other rows may refer to')
+        self.is_idempotent = write.command == UPDATE and write.partitions is None and _is_idempotent(query, modify, changed)
+        """Whether a run changes nothing that a later run with equal parameters does not set again."""
         self.table = write.table
         self.adds_keys = any(each.command == INSERT for each in actions)
         self.parent_ids: Set[int] = {key.parent_id for each in members for key in each.foreign_keys}
@@ -169,6 +187,8 @@ async def make_writes(writes: Sequence[HeldWrite]) -> None:
 async def _run_each(writes: Sequence[HeldWrite]) -> None:
     runs = [(held, row) for held in writes for row in list(zip(*[each.items() for each in held.columns])) or [()] * len(held.order)]
     order = np.argsort(np.concatenate([held.order for held in writes]), kind="stable").tolist()
+    if len(writes) == 1 and writes[0].write.is_idempotent:
+        order = sorted({repr(row): at for at, (_, row) in enumerate(runs)}.values())
     for _, following in groupby(map(runs.__getitem__, order), lambda run: id(run[0])):
         same = list(following)
         held = same[0][0]

@@ -153,7 +153,11 @@ class SessionTransactions:
                     result = await self.run_within(session, statement, parameters)
                     if job is not None:
                         job.end(transaction.txn)
-                    await self.commit(session)
+                    try:
+                        await self.commit(session)
+                    except SqlError as error:
+                        error.notices = [*result.notices, *error.notices]
+                        raise
                 result.notices += transaction.last_notices
                 return result
             except SpeculationError:

@@ -201,3 +201,42 @@ def test_a_trigger_s_query_restarts_its_statement_in_a_transaction(db: Connectio
     finally:
         db.execute("RESET default_transaction_isolation; RESET isolation_mode")
     assert one(db, "SELECT sum(qty), count(*) FROM t WHERE changed = id") == (0, ROWS)
+
+
+def test_a_volatile_function_in_set_is_batched_unless_it_reads_the_table(db: Connection) -> None:
+    db.execute("CREATE FUNCTION total(int) RETURNS int LANGUAGE sql AS 'SELECT n + $1 FROM totals WHERE id = 1'")
+    db.execute("CREATE FUNCTION changed_rows() RETURNS int LANGUAGE sql AS 'SELECT count(changed) FROM t'")
+    assert routine_lines(db, "UPDATE t SET qty = total(kind)") == [f"Routine total: {ROWS} calls in 1 batch"]
+    db.execute("UPDATE t SET changed = changed_rows() WHERE id <= 20")
+    assert one(db, "SELECT count(*) FILTER (WHERE qty = kind), count(*) FILTER (WHERE changed = id - 1) FROM t") == (ROWS, 20)
+
+
+def test_an_upsert_fires_its_triggers_in_batches_and_logs_in_the_order_of_its_rows(db: Connection) -> None:
+    add_trigger(db, "BEFORE INSERT OR UPDATE", "NEW.changed := length(TG_OP) + NEW.qty", "touch")
+    add_trigger(db, "AFTER INSERT OR UPDATE", LOGGING)
+    source = "SELECT CASE g % 2 WHEN 0 THEN 1000 - g ELSE 200 - g END, 0, 1 FROM generate_series(1, 100) g"
+    lines = routine_lines(db, f"INSERT INTO t {source} ON CONFLICT (id) DO UPDATE SET qty = excluded.changed")
+    assert lines == ["Routine f: 100 calls in 1 batch", "Routine touch: 150 calls in 2 batches"]
+    assert db.execute("SELECT id FROM log ORDER BY number").fetchall() == [row[:1] for row in db.execute(source).fetchall()]
+    assert db.execute("SELECT changed, count(*) FROM t WHERE changed > 0 GROUP BY 1 ORDER BY 1").fetchall() == [(7, 50), (13, 50)]
+
+
+@pytest.mark.parametrize(
+    ("value", "runs", "total"), [("(SELECT count(*) FROM t WHERE kind = NEW.kind)", 3, ROWS), ("n + 2", ROWS, 2 * ROWS)]
+)
+def test_equal_runs_of_an_idempotent_update_are_made_once(db: Connection, value: str, runs: int, total: int) -> None:
+    add_trigger(db, "AFTER UPDATE", f"UPDATE totals SET n = {value} WHERE id = NEW.kind")
+    with mock.patch.object(NestedFrame, "run_many", autospec=True, side_effect=NestedFrame.run_many) as run_many:
+        db.execute(UPDATE)
+    assert sum(len(call.args[-1]) for call in run_many.call_args_list) == runs
+    assert one(db, "SELECT sum(n) FROM totals") == (total,)
+
+
+def test_a_statement_s_notices_precede_the_error_of_a_deferred_trigger(db: Connection) -> None:
+    add_trigger(db, "AFTER UPDATE", f"RAISE NOTICE 'row %', NEW.id; {LOGGING}")
+    db.execute("CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no'; END$$")
+    db.execute("CREATE CONSTRAINT TRIGGER later AFTER UPDATE ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION refuse()")
+    db.notices.clear()
+    with pytest.raises(dsdb.DatabaseError, match="no"):
+        db.execute(f"{UPDATE} WHERE id < 6")
+    assert db.notices == [f"row {number}" for number in range(1, 6)]
