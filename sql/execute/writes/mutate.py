@@ -109,7 +109,7 @@ def _calls_only_in_values(mutate: Mutate) -> bool:
         return False
     if write.conflict is not None or write.partitions is not None or write.table_rules or write.table.is_view or mutate.has_siblings:
         return False
-    values = set(write.actions[0].values)
+    values = write.actions[0].values
     others = [scalar for number, scalar in enumerate(mutate.scalars) if number not in values]
     return has_effects([mutate.scalars[number] for number in values]) and not has_effects(others)
 

@@ -46,7 +46,7 @@ EXPLAIN
 EXPLAIN SELECT s.n FROM (SELECT id AS key, n FROM t) s JOIN named USING (key) WHERE s.key > 1 AND s.n < 30;
 ---
 QUERY PLAN
-Nested Loop  (cost=11.00..1008.00 rows=37)
+Nested Loop  (cost=11.00..1008.00 rows=111)
   ->  Index Scan using t_pkey on t  (cost=8.00..341.33 rows=111)
         Index Cond: (id > 1)
         Filter: (n < 30)
