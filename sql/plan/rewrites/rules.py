@@ -49,6 +49,7 @@ from dsdb.sql.plan.rewrites.unused import (
     remove_unused_clauses,
     remove_unused_columns,
     remove_unused_joins,
+    remove_unused_matches,
     remove_unused_orders,
 )
 from dsdb.sql.types.sql_type import BOOL
@@ -94,6 +95,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     (order_conditions, _CONDITIONS),
     # Last, because a pushed condition no longer uses the columns of its item.
     (remove_unused_joins, _JOINS),
+    (remove_unused_matches, _JOINS),
     (remove_unused_columns, _DERIVED),
 )
 RULES_AFTERWARDS: Sequence[tuple[Rule, int]] = (

@@ -26,7 +26,7 @@ from dsdb.sql.ir.relational import (
     filler,
     sub_query,
 )
-from dsdb.sql.ir.rewriting import column_names, columns_in, rewritten, with_columns, with_own_scalars, written_order
+from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, rewritten, with_columns, with_own_scalars, written_order
 from dsdb.sql.ir.scalars import (
     MIRRORED,
     AggregateCall,
@@ -44,6 +44,7 @@ from dsdb.sql.ir.scalars import (
     column_of,
     comparator_of,
     comparison,
+    conjunction,
     conjuncts_of,
     constant,
     negated,
@@ -201,6 +202,55 @@ def remove_unused_joins(node: Relational, context: Context) -> Relational:
             without = replace(select, joins=(*select.joins[:at], *select.joins[at + 1 :]))
             select = without if column_names([without]).isdisjoint(join.item.columns) else select
     return select
+
+
+def remove_unused_matches(node: Relational, context: Context) -> Relational:
+    """Test with EXISTS in place of a join that only repeats rows, if DISTINCT or groups ignore that.  A common key then makes no pairs.
+
+    SELECT DISTINCT a.x FROM a JOIN b ON b.k = a.k     ─▶   SELECT DISTINCT a.x FROM a WHERE EXISTS (SELECT FROM b WHERE b.k = a.k)
+    """
+    if not isinstance(node, Select) or node.is_star or not _ignores_repeats(node) or any(join.side.extends_left for join in node.joins):
+        return node
+    select = node
+    for at in reversed(range(len(node.joins))):
+        select = _with_exists(select, at, context) or select
+    return node if select is node or context.must_run_once(node) else select
+
+
+def _ignores_repeats(select: Select) -> bool:
+    """Tell whether a SELECT gives the same result however often its FROM has each row."""
+    if not is_grouped(select):
+        return select.is_distinct and not window_calls(*select.results)
+    # A sub-query may have further aggregates of these groups.
+    calls = group_aggregates(*select.results)
+    return not has_query(*select.results) and all(call.name in ("min", "max") and not call.reduction for call in calls)
+
+
+def _with_exists(select: Select, at: int, context: Context) -> Select | None:
+    """Replace a join by EXISTS; None unless its table is used only in equalities with the columns of one other item."""
+    item, side, on = select.joins[at]
+    if side is not JoinSide.INNER or (source := context.filterable(item)) is None:
+        return None
+    own, conditions = set(item.columns), [*conjuncts_of(on), *conjuncts_of(select.where)]
+    links = [each for each in conditions if column_names([each]) & own]
+    others = [each for each in conditions if not column_names([each]) & own]
+    if not links or not all(map(_is_link, links)) or _matches_once(Join(item, on=conjunction(links)), context):
+        return None
+    # Without an index there is no lookup that could stop at the first match, and DuckDB orders joins better than sub-queries.
+    if not any(_leads_index(source, name, context) for name in column_names(links)):
+        return None
+    without = replace(select, joins=(*select.joins[:at], *select.joins[at + 1 :]), where=conjunction(others))
+    # A table between two others would leave their cross join behind.
+    partners = column_names(links) - own
+    if column_names([without]) & own or not partners or not any(partners.issubset(each.columns) for each in without.items):
+        return None
+    rows = Select(filler(context.new_name("exists")), item, where=conjunction(links))
+    return replace(without, where=conjunction([*others, sub_query(SubQueryKind.EXISTS, rows, BOOL)]))
+
+
+def _is_link(condition: Scalar) -> bool:
+    sides = condition.operands if comparator_of(condition) is Comparator.EQ else ()
+    return bool(sides) and all(map(column_of, sides)) and have_one_equality(sides[0].type, sides[1].type)
 
 
 def _matches_once(join: Join, context: Context) -> bool:

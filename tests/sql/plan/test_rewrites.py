@@ -48,6 +48,7 @@ EFFECTS = [
         "SELECT u.id, p.id FROM users u, LATERAL (SELECT * FROM posts WHERE author = u.id ORDER BY stars) p WHERE p.id = 7 ORDER BY p.id",
         "(posts.author = id)",
     ),
+    ("remove_unused_matches", "engine", "SELECT DISTINCT u.name FROM users u JOIN posts p ON p.tenant = u.tenant", "EXISTS"),
     ("inline_values", "rows", "SELECT id FROM posts WHERE author = (SELECT 3)", "(author = 3)"),
     ("unpack_arrays", "rows", "SELECT id FROM posts WHERE stars = ANY (ARRAY(SELECT size FROM tasks))", "Unique"),
     ("compare_with_extremes", "rows", "SELECT id, EXISTS (SELECT FROM posts WHERE author < u.id) FROM users u", "InitPlan"),
@@ -293,6 +294,19 @@ TRAPS = [
     "SELECT p.id FROM posts p LEFT JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 2) u ON true",
     "SELECT p.id FROM posts p JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 1) u ON true",
     "SELECT p.id FROM posts p LEFT JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 1) u ON true WHERE u.id IS NULL",
+    # Joins that only repeat rows.
+    *[
+        f"SELECT {outputs} FROM users u {joins} {clauses}"
+        for outputs, clauses in [("DISTINCT u.is_active", ""), ("u.tenant, max(u.id)", "GROUP BY ROLLUP (1)"), ("count(u.id)", "")]
+        for joins in [
+            "JOIN posts p ON p.tenant = u.tenant AND p.stars = 2 AND u.id > 3",
+            "LEFT JOIN tasks t ON t.id = u.id * 3, posts p WHERE p.author = t.owner",
+            "JOIN posts p ON p.author = u.id LEFT JOIN tasks t ON t.size = p.stars",
+        ]
+    ],
+    "SELECT DISTINCT (SELECT count(u.id)) FROM users u JOIN posts p ON p.tenant = u.tenant",
+    "SELECT DISTINCT count(*) OVER () FROM users u JOIN posts p ON p.tenant = u.tenant",
+    "SELECT u.id FROM users u JOIN posts p ON p.author = u.id GROUP BY u.id HAVING count(*) > 2",
     # NULLs that a partial index lacks.
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",

@@ -61,3 +61,8 @@ def test_the_rows_go_on_if_duckdb_would_make_all_pairs_of_a_common_value(databas
     shown = plan(database, query)
     assert "Given Up" not in shown
     assert "Engine" not in shown
+
+
+@pytest.mark.parametrize("clauses", ["DISTINCT a.id FROM {} ORDER BY a.id LIMIT 5", "max(a.id) FROM {} WHERE a.id < 6"])
+def test_a_join_that_only_repeats_rows_stops_at_the_first_match(database, clauses):
+    assert visits_read(database, f"SELECT {clauses.format('visits a JOIN visits b ON b.site = a.site')}") < 100
