@@ -346,6 +346,7 @@ def remove_unused_columns(node: Relational, context: Context) -> Relational:
 
     SELECT id FROM (SELECT id, upper(name) FROM t) v     ─▶   SELECT id FROM (SELECT id FROM t) v
     SELECT 1 FROM (SELECT count(*) FROM t) v             ─▶   SELECT 1 FROM (SELECT) v
+    SELECT count(*) FROM (SELECT … ORDER BY x LIMIT 9) v ─▶   SELECT count(*) FROM (SELECT … LIMIT 9) v
     """
     if not isinstance(node, Select) or node.is_star or Derived not in map(type, node.items):
         return node
@@ -355,11 +356,21 @@ def remove_unused_columns(node: Relational, context: Context) -> Relational:
     for at, item in enumerate(items):
         if isinstance(item, Derived):
             wanted = used | {name: each for later in named[at + 1 :] for name, each in later.items()}
-            query = _with_only(item.query, {name: wanted[name] for name in item.columns if name in wanted})
+            rows = _in_any_order(item.query, context) if wanted.keys().isdisjoint(item.columns) else item.query
+            query = _with_only(rows, {name: wanted[name] for name in item.columns if name in wanted})
             if isinstance(query, Select) and wanted.keys().isdisjoint(item.columns) and _is_one_group(query, context):
                 query = Select(filler(f"no_{query.columns[0]}"), limit=query.limit, offset=query.offset)
             items[at] = item if query is item.query else replace(item, query=query)
     return node if all(new is old for new, old in zip(items, node.items)) else node.with_items(items)
+
+
+def _in_any_order(query: Query, context: Context) -> Query:
+    """Return a query that gives as many rows as another, without sorting them."""
+    if not isinstance(query, Select) or not query.order or query.distinct_on or query.locks or context.must_run_once(query):
+        return query
+    # An aggregate or a set-returning call in ORDER BY changes the number of rows.
+    are_columns = all(column_of(key.value) for key in written_order(query))
+    return replace(query, order=()) if are_columns else query
 
 
 def _with_only(query: Query, wanted: Mapping[str, Scalar]) -> Query:

@@ -365,3 +365,9 @@ def test_a_list_that_a_filter_empties_spares_the_other_side(database):
 def test_the_budget_counts_a_sub_query_once_for_equal_arguments(database):
     query = "SELECT id FROM visits v WHERE size > 0 AND site IN (SELECT site FROM visits) ORDER BY code LIMIT 1"
     assert budget(database, query) < 10_000
+
+
+def test_rows_that_are_only_counted_are_not_sorted(database):
+    query = "SELECT count(*) FROM (SELECT * FROM visits ORDER BY seconds {}) v"
+    assert visits_read(database, query.format("LIMIT 50 OFFSET 5")) < 100
+    assert answer(database, query.format("FETCH FIRST 50 ROWS WITH TIES"), "auto") == [(60,)]
