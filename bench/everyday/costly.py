@@ -59,6 +59,7 @@ CASES = {
     "sub-query, not analysed": Case(f"{_SERIES}; {_PURGED}", [_UNUSED] * 3, _NO_SERIES),
     "sub-query, analysed": Case(f"{_SERIES}; ANALYZE m; {_PURGED}", [_UNUSED] * 3, _NO_SERIES),
     "INSERT 100 rows, GIN": Case(f"{_TEXTS}; {_GIN}", _in_parts("INSERT INTO documents SELECT * FROM texts", 100), _NO_TEXTS),
+    "INSERT 500 rows, GIN": Case(f"{_TEXTS}; {_GIN}", _in_parts("INSERT INTO documents SELECT * FROM texts", 500)[:4], _NO_TEXTS),
     "DELETE 20 rows, GIN": Case(_DOCUMENTS, _in_parts("DELETE FROM documents", 20), _NO_TEXTS),
     "DELETE 4,000 keys": Case(
         _STATES, [f"DELETE FROM states WHERE id IN {tuple(range(at, at + 4000))}" for at in range(0, 16000, 4000)], "DROP TABLE states"

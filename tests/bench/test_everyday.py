@@ -42,4 +42,4 @@ def test_dsdb_answers_all_operations_as_postgres_does() -> None:
     assert sum(line.startswith(("django: ", "sqlalchemy: ")) for line in done.stdout.splitlines()) >= 30
     assert sum(line.startswith("skewed: ") for line in done.stdout.splitlines()) >= 50
     assert sum(line.startswith("wide: ") for line in done.stdout.splitlines()) >= 27
-    assert sum(line.startswith("costly: ") for line in done.stdout.splitlines()) >= 7
+    assert sum(line.startswith("costly: ") for line in done.stdout.splitlines()) >= 8

@@ -106,6 +106,8 @@ class Writer:
 
     def __init__(self, session: Connection, seed: int, *, by_columns: bool) -> None:
         self.session, self.random, self.by_columns = session, random.Random(seed), by_columns
+        self.has_triggers = False
+        """If so, the triggers decide which writes and cascades can take the column form."""
         self.numbers = itertools.count(1)
         self.ids: list[int] = []
         self.seen: list[object] = []
@@ -127,7 +129,7 @@ class Writer:
     def write(self, source: str) -> None:
         with mock.patch.object(TableChanges, "write", autospec=True, side_effect=TableChanges.write) as columns:
             self.seen.append((source, self.run(source, self.frame(SOURCES.get(source, "old")))))
-        assert columns.called == self.by_columns, source
+        assert columns.called == self.by_columns or (self.by_columns and self.has_triggers), source
         rows = self.session.execute("SELECT * FROM t WHERE id <> 0 ORDER BY id").fetchall()
         self.seen.append(rows)
         self.ids = [row[0] for row in rows]
@@ -182,7 +184,7 @@ def transcript(directory: str, seed: int, sources_of_a_fault: int, *, by_columns
         writer.try_all(sources_of_a_fault)
         writer.write_during(SCHEMA_CHANGES[seed % len(SCHEMA_CHANGES)], owner)
         owner.execute(ROW_TRIGGERS)
-        writer.by_columns = False
+        writer.has_triggers = True
         writer.try_all(sources_of_a_fault - 1)
         assert owner.execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == []
         writer.seen += [owner.execute(f"SELECT * FROM {table}").fetchall() for table in ("children ORDER BY s", "log ORDER BY what")]
