@@ -324,7 +324,7 @@ class Range(BlockIntents):
         if since is not None and not (intent and intent.seq):
             if since < self.threshold and "level_flush_gc" not in self.off:
                 return ("below",)
-            if (versions := self.history(key)) and versions[-1][0] > since:
+            if (versions := self.looked_up(key, since)) and versions[-1][0] > since:
                 return ("conflict",)
         bound = self.bump(key, ts, attempt) if "prewrite_bumped" not in self.off else 0
         kept = None

@@ -210,6 +210,8 @@ class RangeState:
         """The keys of reads that are not in the timestamp cache yet, by the round to the oracle that will record them."""
         self.low = low
         """Every key counts as read at this timestamp."""
+        self.newest = low if "lookup_low_water" not in self.off else 0
+        """No version is newer."""
         self.record_low = low
         """Attempts with a first_ts at or below this may have had a record, tombstone or push that was lost."""
         self.push_low = low
@@ -330,7 +332,7 @@ class RangeState:
         bound = max(self.low, self.threshold) if "gc_bumps" not in self.off else self.low
         if "closed_bumps" not in self.off and self.closing > bound:
             bound = self.closing
-        versions = self.history(key)
+        versions = self.looked_up(key, ts - 1)
         if sees_versions and versions and versions[-1][0] > bound and "write_newer" not in self.off:
             bound = versions[-1][0]
         if bound < ts:
@@ -341,6 +343,10 @@ class RangeState:
         if entry and entry[0] > bound and (entry[0] > ts or (entry[0] == ts and is_foreign)):
             bound = entry[0]
         return bound
+
+    def looked_up(self, key: str, low: int) -> list[tuple]:
+        """Return the versions of a key for a write, or none if none can lie above `low` (rule 69)."""
+        return self.history(key) if self.newest > low or (self.intent(key) and "lookup_intents" not in self.off) else []
 
     def history(self, key: str) -> list[tuple]:
         """Return the versions of a key, with an intent that is known to be committed."""
@@ -379,6 +385,8 @@ class RangeState:
             self.world.applied.append((key, ts, value, attempt))
         if self.caches:
             self.caches.note_block(key) if is_in_block else self.caches.note_version(key, ts, value)
+        if "lookup_commits" not in self.off:
+            self.newest = max(self.newest, ts)
         versions = self.versions[key]
         versions.append((ts, value, attempt))
         if len(versions) > 1 and versions[-2][0] > ts:
@@ -400,3 +408,4 @@ class Volatile(NamedTuple):
         state.reset(self.low)
         state.cache, state.pushes, state.tombs = dict(self.cache), dict(self.pushes), dict(self.tombs)
         state.record_low, state.push_low = self.record_low, self.push_low
+        state.newest = max([state.newest, *[version[0] for versions in state.versions.values() for version in versions]])
