@@ -119,8 +119,11 @@ def test_a_row_that_comes_again_is_found_in_the_file(client, monkeypatch, statem
         client.execute(statement.format(41))
 
 
-@pytest.mark.parametrize(("level", "count"), [("SERIALIZABLE", 5), ("READ COMMITTED", 40)])
-def test_a_serializable_upsert_of_single_rows_locks_only_the_first(client, monkeypatch, level, count):
+@pytest.mark.parametrize(
+    ("level", "batches", "count"), [("SERIALIZABLE", "off", 5), ("SERIALIZABLE", "on", 2 * 4), ("READ COMMITTED", "off", 40)]
+)
+def test_a_serializable_upsert_of_single_rows_locks_only_the_first(client, monkeypatch, level, batches, count):
+    client.execute(f"SET batch_routines = {batches}")
     monkeypatch.setattr(on_conflict, "SOURCE_ROWS_LOCKED_MAX", 5)
     locked = measured(monkeypatch, Execution, "get_for_update", lambda _, keys, __: len(keys))
     client.execute(f"BEGIN ISOLATION LEVEL {level}")
