@@ -42,29 +42,29 @@ _PURGED, _NO_SERIES = "BEGIN; DELETE FROM s WHERE id <= 6000", "ROLLBACK; DROP T
 _UNUSED = """SELECT id FROM m WHERE id NOT IN (
     SELECT m.id FROM m JOIN s ON s.m = m.id AND s.ts = (SELECT ts FROM s WHERE s.m = m.id LIMIT 1))"""
 _TEXTS = """
-    CREATE TABLE texts (id int PRIMARY KEY, v tsvector); CREATE TABLE documents (id int PRIMARY KEY, v tsvector);
+    CREATE TABLE texts (id int PRIMARY KEY, v tsvector); CREATE TABLE articles (id int PRIMARY KEY, v tsvector);
     INSERT INTO texts SELECT g, to_tsvector('simple', string_agg('w' || (g * 7919 + n * n * 104729) % 5003, ' ' ORDER BY n)
         || ' group' || g % 5) FROM generate_series(0, 1999) g, generate_series(1, 119) n WHERE n <= 20 + g % 100 GROUP BY g"""
-_GIN, _NO_TEXTS = "CREATE INDEX ON documents USING gin (v)", "DROP TABLE texts, documents"
-_DOCUMENTS = f"{_TEXTS}; INSERT INTO documents TABLE texts; {_GIN}"
+_GIN, _NO_TEXTS = "CREATE INDEX ON articles USING gin (v)", "DROP TABLE texts, articles"
+_ARTICLES = f"{_TEXTS}; INSERT INTO articles TABLE texts; {_GIN}"
 _STATES = """
     CREATE TABLE states (id int PRIMARY KEY, old_id int REFERENCES states, kind int, attributes int, at float8, context bytea, state text);
     CREATE INDEX ON states (old_id); CREATE INDEX ON states (kind, at); CREATE INDEX ON states (attributes); CREATE INDEX ON states (at);
     CREATE INDEX ON states (context);
     INSERT INTO states SELECT g, CASE WHEN g % 4000 >= 60 THEN g - 60 END, g % 60, g % 500, g, decode(md5(g::text), 'hex'), 'on'
         FROM generate_series(0, 19999) g; ANALYZE states"""
-_RANK = "SELECT max(ts_rank(v, q)) FROM documents, to_tsquery('simple', 'group3') q WHERE v @@ q"
+_RANK = "SELECT max(ts_rank(v, q)) FROM articles, to_tsquery('simple', 'group3') q WHERE v @@ q"
 CASES = {
     "LIMIT 1 after a deletion": Case(f"{_SERIES}; {_PURGED}", ["SELECT ts FROM s WHERE m = 7 LIMIT 1"] * 200, _NO_SERIES),
     "sub-query, not analysed": Case(f"{_SERIES}; {_PURGED}", [_UNUSED] * 3, _NO_SERIES),
     "sub-query, analysed": Case(f"{_SERIES}; ANALYZE m; {_PURGED}", [_UNUSED] * 3, _NO_SERIES),
-    "INSERT 100 rows, GIN": Case(f"{_TEXTS}; {_GIN}", _in_parts("INSERT INTO documents SELECT * FROM texts", 100), _NO_TEXTS),
-    "INSERT 500 rows, GIN": Case(f"{_TEXTS}; {_GIN}", _in_parts("INSERT INTO documents SELECT * FROM texts", 500)[:4], _NO_TEXTS),
-    "DELETE 20 rows, GIN": Case(_DOCUMENTS, _in_parts("DELETE FROM documents", 20), _NO_TEXTS),
+    "INSERT 100 rows, GIN": Case(f"{_TEXTS}; {_GIN}", _in_parts("INSERT INTO articles SELECT * FROM texts", 100), _NO_TEXTS),
+    "INSERT 500 rows, GIN": Case(f"{_TEXTS}; {_GIN}", _in_parts("INSERT INTO articles SELECT * FROM texts", 500)[:4], _NO_TEXTS),
+    "DELETE 20 rows, GIN": Case(_ARTICLES, _in_parts("DELETE FROM articles", 20), _NO_TEXTS),
     "DELETE 4,000 keys": Case(
         _STATES, [f"DELETE FROM states WHERE id IN {tuple(range(at, at + 4000))}" for at in range(0, 16000, 4000)], "DROP TABLE states"
     ),
-    "ts_rank of 400 rows": Case(f"{_DOCUMENTS}; ANALYZE documents", [_RANK] * 50, _NO_TEXTS),
+    "ts_rank of 400 rows": Case(f"{_ARTICLES}; ANALYZE articles", [_RANK] * 50, _NO_TEXTS),
 }
 NAMES = [PREFIX + name for name in CASES]
 
