@@ -13,7 +13,7 @@ from tests.lives.script import call, parse_script
 from tests.lives.servers import Servers, run_servers
 from tests.lives.shrink import replay
 
-SEED = 1
+SEED = 2
 RULES = 60
 
 COPIES = r"""

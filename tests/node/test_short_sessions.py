@@ -8,6 +8,7 @@ import trio
 
 from bench.plateau.census import census
 from dsdb.env import Address
+from dsdb.sql.resources.sized_cache import USES_MAX
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.test_statement_times import connect, values
 from tests.session.postgres_client import query
@@ -24,7 +25,9 @@ SESSIONS = (
     "SELECT * FROM missing",
     "SET statement_timeout = '1min'; SET idle_session_timeout = '1h'",
 )
-WARM_ROUNDS, ROUNDS = 10, 60
+VARIANTS = 10
+WARM_ROUNDS, ROUNDS = VARIANTS * (USES_MAX + 1), 60
+"""The cache of plans notes each text once more when it has become frequent."""
 TERMINATE = b"X\0\0\0\4"
 BOUNDED = ("dsdb.raft.", "dsdb.storage.", "StateMachine", "TimestampCache", "LoadHistory", "LoopLag", "StatementOutcomes")
 """The stored data, and records of recent work that still fill at the end of this test."""
@@ -41,7 +44,7 @@ def test_hundreds_of_short_sessions_add_no_objects() -> None:
             for number in rounds:
                 for text in SESSIONS:
                     client, _ = await connect(hosts, host)
-                    await client.ask(query(text.format(number=number % WARM_ROUNDS)))
+                    await client.ask(query(text.format(number=number % VARIANTS)))
                     if number % 2:
                         await client.stream.send_all(TERMINATE)
                     await client.stream.aclose()
