@@ -33,6 +33,8 @@ from dsdb.cli.processes import ProcessCluster
 TABLE_ROWS = 200_000
 SIZES = (10, 500, 5_000, 20_000)
 TURNS = 3
+SMALL_ROWS_MAX, SMALL_TURNS = 500, 5
+"""Small statements get so many times the turns.  Their first two runs are planned, which would decide the median."""
 GOALS = {500: (5.0, 10.0), 20_000: (3.0, 8.0), math.inf: (2.0, math.inf)}
 """By the most rows of a statement."""
 LINES_OF_ORDER = 10
@@ -161,6 +163,8 @@ def main(sizes: Sequence[int], turns: int, nodes: int, only: str, newer: Path | 
     """Compare the statements.  dsdb runs as PostgreSQL 18."""
     end_servers_on_sigterm()
     statements, first, is_met = {name: text for name, text in STATEMENTS.items() if only in name}, 0, True
+    counts = {size: turns * (SMALL_TURNS if size <= SMALL_ROWS_MAX else 1) for size in sizes}
+    rows = max(TABLE_ROWS, sum([size * count for size, count in counts.items()]))
     with (
         tempfile.TemporaryDirectory(prefix="dsdb-bench-") as name,
         closing(PostgresSide(Path(name), kv_rows=0, wide_rows=0, programs=newer)) as postgres,
@@ -170,12 +174,12 @@ def main(sizes: Sequence[int], turns: int, nodes: int, only: str, newer: Path | 
         with ProcessCluster(Path(name), nodes=nodes, options=("--postgres", "18")) as cluster, postgres.connect() as theirs:
             cluster.wait_replicated(min(nodes, 3))
             with psycopg.connect(f"postgresql://root@{cluster.nodes[0].address}/defaultdb", autocommit=True) as ours:
-                for statement in (*SCHEMA.split(";"), *LOAD.format(rows=max(TABLE_ROWS, sum(sizes) * turns)).split(";"), *ROUTINES):
+                for statement in (*SCHEMA.split(";"), *LOAD.format(rows=rows).split(";"), *ROUTINES):
                     for side in (ours, theirs):
                         side.execute(statement.encode())
                 wait_idle([node.pid for node in cluster.nodes])
-                for size in sizes:
-                    spans = [range(first + turn * size, first + (turn + 1) * size) for turn in range(turns)]
+                for size, count in counts.items():
+                    spans = [range(first + turn * size, first + (turn + 1) * size) for turn in range(count)]
                     first = spans[-1].stop
                     is_met &= report(size, measure((ours, theirs), statements, spans), is_kept=nodes == 3 and not only)
                 if run(ours, CHECK)[1] != run(theirs, CHECK)[1]:
