@@ -76,7 +76,7 @@ def key_after(key: bytes) -> bytes:
 
 def point_span(key: bytes) -> Span:
     """Return the span that contains only `key`."""
-    return Span(key, key + b"\x00")
+    return tuple.__new__(Span, (key, key + b"\x00"))  # twice as fast as calling the class
 
 
 def prefix_span(prefix: bytes) -> Span:

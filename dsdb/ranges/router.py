@@ -330,13 +330,16 @@ class Router:
 
     async def split_spans(self, spans: Sequence[Span]) -> list[tuple[CachedRange, Span]]:
         """Split spans at range boundaries."""
-        pieces = []
+        pieces: list[tuple[CachedRange, Span]] = []
         for span in spans:
-            # A look-up may find a merged range that overlaps the cached entries before it.  The pieces must not overlap.
-            start = span.start
-            for entry in await self.ranges(span):
-                pieces.append((entry, Span(start, min(entry.end_key, span.end))))
-                start = entry.end_key
+            if pieces and (last := pieces[-1][0]).start_key <= span.start < span.end <= last.end_key:
+                pieces.append((last, span))
+            else:
+                # A look-up may find a merged range that overlaps the cached entries before it.  The pieces must not overlap.
+                start = span.start
+                for entry in await self.ranges(span):
+                    pieces.append((entry, Span(start, min(entry.end_key, span.end))))
+                    start = entry.end_key
             if len(pieces) % SLICE_SPANS == SLICE_SPANS - 1:
                 await turn(is_urgent=True)
         return pieces

@@ -150,7 +150,7 @@ class Range(BlockIntents):
             intent = self.undecided(k)
             if intent and intent.attempt == attempt and "refresh_under_own" in off:
                 continue
-            for version in self.history(k):
+            for version in self.looked_up(k, low):
                 if low < version[0] <= high:
                     return ("conflict",)
             if not intent or intent.attempt == attempt or intent.ts > high or ignored.get(intent.attempt, -1) >= high:

@@ -345,7 +345,7 @@ class RangeState:
         return bound
 
     def looked_up(self, key: str, low: int) -> list[tuple]:
-        """Return the versions of a key for a write, or none if none can lie above `low` (rule 69)."""
+        """Return the versions of a key for a write or a refresh, or none if none can lie above `low` (rule 69)."""
         return self.history(key) if self.newest > low or (self.intent(key) and "lookup_intents" not in self.off) else []
 
     def history(self, key: str) -> list[tuple]:

@@ -104,6 +104,16 @@ def writes_skip_lookups_of_intents(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(OpenIntents, "all_keys", ())
 
 
+def refreshes_skip_searches_below_the_newest_version(patch: pytest.MonkeyPatch) -> None:
+    """A refresh takes its lows to lie above all versions of the range (rule 69)."""
+    in_doubt = Replica.spans_in_doubt
+
+    def with_intents(self: Replica, unchanged: Any) -> Any:
+        return [(span, low) for span, low in unchanged if in_doubt(self, [(span, MAX_TIMESTAMP)])]
+
+    patch.setattr(Replica, "spans_in_doubt", with_intents)
+
+
 def short_chunks_end_the_search_for_intents(patch: pytest.MonkeyPatch) -> None:
     """The clean-up of a large transaction takes a chunk of a few wide rows for the end of its span."""
     intents_of = mvcc.intents_of
@@ -219,6 +229,7 @@ MUTANTS = (
     Mutant(removed_records_leave_no_tombstone, ("asleep",)),
     Mutant(newer_versions_do_not_bump_prewrites, ("echo",)),
     Mutant(writes_skip_lookups_below_the_newest_version, ("echo",)),
+    Mutant(refreshes_skip_searches_below_the_newest_version, ("delays",), ("lists", "bank")),
     Mutant(writes_skip_lookups_of_intents, ("delays",), ("lists", "bank")),
     Mutant(earlier_flushes_replace_later_ones, ("echo",)),
     Mutant(short_chunks_end_the_search_for_intents, ("wide",), ("lists", "bank"), seconds=12.0),

@@ -101,6 +101,17 @@ class TimestampCache:
         if len(starts) > self._spans_max:
             self._shrink_spans()
 
+    def note_spans(self, spans: Iterable[Span], ts: Timestamp, attempt: AttemptId | None) -> None:
+        """Record the reads of some spans, most of which are single keys."""
+        keys = []
+        for span in spans:
+            if span.end == span.start + b"\x00":
+                keys.append(span.start)
+            else:
+                self.note_span(span, ts, attempt)
+        if keys and ts > self.low:
+            self.note_keys(keys, ts, attempt)
+
     def _shrink_spans(self) -> None:
         """Drop the older half of the segments, and raise the low water accordingly."""
         stamps = sorted(reading[0] for reading in self._readings if reading is not None)

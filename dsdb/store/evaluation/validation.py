@@ -34,6 +34,8 @@ from dsdb.store.replica.replica import Replica
 
 SLICE_SPANS = 64
 """Short spans that are searched without a pause: some milliseconds."""
+FEW_SPANS = 4
+"""For more, the lease and the latches are checked once."""
 
 Unchanged: TypeAlias = tuple[Span, Timestamp]
 """A span, and the low above which it must have no version."""
@@ -85,12 +87,12 @@ def refresh(
     searched_to: the caller has searched them up to there, under latches that it still holds.
     Raises Blocked, IntentConflict, KvError: Conflict for a change, Unavailable after `steps_max`.
     """
-    for span, low in unchanged:
+    for span, low in _together(replica, unchanged, ts) if len(unchanged) > FEW_SPANS else unchanged:
         check_span_read(replica, span, ts)
         _require_history(replica, low)
     rows, view = replica.rows, View(ts, attempt, replica.passable, replica.committed)
     steps, met = 0, list[tuple[bytes, Intent]]()
-    for span, low in unchanged if ts > searched_to else ():
+    for span, low in replica.spans_in_doubt(unchanged) if ts > searched_to else ():
         try:
             replica.machine.provisional.check_refresh(span, ts, attempt, replica.passable)
             is_long = span.end != span.start + b"\x00"
@@ -103,9 +105,16 @@ def refresh(
             met += error.intents  # a change in a later span would save the wait for them
     if met:
         raise IntentConflict(met, ts, is_write=False)
-    for span, _ in unchanged:
-        replica.cache.note_span(span, ts, attempt)
+    replica.cache.note_spans([span for span, _ in unchanged], ts, attempt)
     return steps
+
+
+def _together(replica: Replica, unchanged: Sequence[Unchanged], ts: Timestamp) -> Sequence[Unchanged]:
+    """Return one span around all, with the least low, unless a read of that would have to wait."""
+    spans, lows = zip(*unchanged)
+    starts, ends = zip(*spans)
+    whole = Span(min(starts), max(ends))
+    return [(whole, min(lows))] if replica.latches.blocking_span(whole, ts) is None else unchanged
 
 
 def record(replica: Replica, unchanged: Sequence[Unchanged], attempt: AttemptId, ts: Timestamp) -> None:

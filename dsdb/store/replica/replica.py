@@ -44,7 +44,7 @@ from dsdb.raft.ready import Role
 from dsdb.storage.columnar.rows import CachedRows, DeltaRows, FoldedRows, Rows
 from dsdb.storage.engine.port import EngineSnapshot, Family
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, before
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
@@ -385,6 +385,14 @@ class Replica(Leaseholder):
         if machine.newest_ts >= ts or (held := machine.intents.all_keys) is None:
             return keys
         return [key for key in keys if key in conditional or key in held]
+
+    def spans_in_doubt(self, unchanged: Sequence[tuple[Span, Timestamp]]) -> Sequence[tuple[Span, Timestamp]]:
+        """Return the spans that a refresh must search.  The others have no intent, and no version above their lows (rule 69)."""
+        machine, has_low_water = self.machine, self.low_water_term == self.lease_term != 0
+        if not has_low_water or machine.provisional or (held := machine.intents.all_keys) is None:
+            return unchanged
+        newest = machine.newest_ts
+        return [(span, low) for span, low in unchanged if low < newest or (held and (span.start in held or span != point_span(span.start)))]
 
     async def wait_low_water(self) -> None:
         """Wait until writes may be evaluated.  Raises KvError when the lease is lost or it takes too long."""

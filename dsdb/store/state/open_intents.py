@@ -14,7 +14,7 @@ Sans-I/O.
 """
 
 import heapq
-from collections.abc import Container, Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from dsdb.storage.keys import Span
@@ -65,7 +65,7 @@ class OpenIntents:
         return len(self._at) + (self.unlisted is not None) if self.is_complete else UNKNOWN
 
     @property
-    def all_keys(self) -> Container[bytes] | None:
+    def all_keys(self) -> Collection[bytes] | None:
         """The keys of all intents; None unless all are listed."""
         return self._at if self.is_complete and self.unlisted is None else None
 

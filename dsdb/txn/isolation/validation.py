@@ -64,10 +64,11 @@ async def _refresh_unchanged(
 ) -> None:
     """Refresh keys, and disjoint, ascending spans, each from its low (rule 7).  row_filter: only rows that pass it count (rule 61)."""
     ordered, points = list(spans), {point_span(key): low for key, low in keys.items()}
+    starts = [span.start for span in ordered]
 
     def low_of(piece: Span) -> Timestamp:
         # A piece is a key, or the part of a span in one range, or both.
-        at, low = bisect_right(ordered, piece.start, key=lambda span: span.start) - 1, points.get(piece, high)
+        at, low = bisect_right(starts, piece.start) - 1, points.get(piece, high)
         return min(low, spans[ordered[at]]) if at >= 0 and piece.start < ordered[at].end else low
 
     distinct = {*keys.values(), *spans.values()}
