@@ -40,13 +40,14 @@ GOALS = {500: (5.0, 10.0), 20_000: (3.0, 8.0), math.inf: (2.0, math.inf)}
 LINES_OF_ORDER = 10
 
 SCHEMA = """
-    CREATE TABLE shops (id int PRIMARY KEY, name text NOT NULL, lines bigint NOT NULL DEFAULT 0);
+    CREATE TABLE shops (id int PRIMARY KEY, name text NOT NULL);
+    CREATE TABLE products (id bigint PRIMARY KEY, returns int NOT NULL DEFAULT 0);
     CREATE TABLE orders (id bigint PRIMARY KEY, shop int NOT NULL REFERENCES shops, note text);
     CREATE TABLE lines (
         id bigint PRIMARY KEY, order_id bigint NOT NULL REFERENCES orders ON DELETE CASCADE, shop int NOT NULL REFERENCES shops,
         quantity int NOT NULL CHECK (quantity > 0), price numeric(10,2), data jsonb, changed timestamptz NOT NULL DEFAULT now());
     CREATE TABLE stock (id bigint PRIMARY KEY, quantity int NOT NULL, data jsonb, changed timestamptz NOT NULL DEFAULT now());
-    CREATE TABLE returns (id bigint PRIMARY KEY, shop int NOT NULL, reason text);
+    CREATE TABLE returns (id bigint PRIMARY KEY, product bigint NOT NULL, reason text);
     CREATE TABLE audit (id bigserial PRIMARY KEY, at timestamptz NOT NULL DEFAULT now(), name text, command text, old jsonb, new jsonb);
     CREATE TABLE parcels (id bigint, state int, weight int, PRIMARY KEY (id, state)) PARTITION BY LIST (state);
     CREATE TABLE parcels_open PARTITION OF parcels FOR VALUES IN (0);
@@ -55,6 +56,7 @@ SCHEMA = """
 LOAD = f"""
     INSERT INTO shops SELECT g, 'shop ' || g FROM generate_series(0, 99) g;
     INSERT INTO orders SELECT g, g % 100, 'order ' || g FROM generate_series(0, {{rows}} / {LINES_OF_ORDER}) g;
+    INSERT INTO products SELECT id FROM orders;
     INSERT INTO lines SELECT g, g / {LINES_OF_ORDER}, g % 100, 1 + g % 7, g % 9973 / 4.0,
         jsonb_build_object('colour', g % 12, 'gift', g % 5 = 0) FROM generate_series(0, {{rows}} - 1) g;
     INSERT INTO stock SELECT id, quantity, data FROM lines;
@@ -75,7 +77,7 @@ ROUTINES = (
         RETURN NULL;
     END$$""",
     """CREATE FUNCTION count_return() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
-        UPDATE shops SET lines = lines - 1 WHERE id = NEW.shop;
+        UPDATE products SET returns = returns + 1 WHERE id = NEW.product;
         RETURN NULL;
     END$$""",
     """CREATE FUNCTION mean_price(wanted bigint) RETURNS numeric LANGUAGE plpgsql STABLE AS $$DECLARE mean numeric; BEGIN
@@ -96,14 +98,14 @@ STATEMENTS = {
     "DELETE, logged": f"DELETE FROM lines WHERE {_SOME}",
     "INSERT, logged": f"INSERT INTO lines SELECT g, g / {LINES_OF_ORDER}, g % 100, 1, g % 977, '{{{{}}}}' FROM {_NEW}",
     "a cascade, logged": f"DELETE FROM orders WHERE id >= {{first}} / {LINES_OF_ORDER} AND id < {{end}} / {LINES_OF_ORDER}",
-    "INSERT with a counter": f"INSERT INTO returns SELECT g, g % 100, 'broken' FROM {_NEW}",
+    "INSERT with a counter": f"INSERT INTO returns SELECT g, g / {LINES_OF_ORDER}, 'broken' FROM {_NEW}",
     "a move to another partition": f"UPDATE parcels SET state = 1 WHERE {_SOME}",
     "INSERT into an inverted index": f"""
         INSERT INTO reviews SELECT g, to_tsvector('simple', concat_ws(' ', 'a' || g % 7, 'b' || g % 97, 'c' || g % 997, 'd' || g))
         FROM {_NEW}""",
 }
 CHECK = """
-    SELECT (SELECT sum(lines) FROM shops), (SELECT count(*) FROM lines), (SELECT sum(quantity) FROM stock),
+    SELECT (SELECT sum(returns) FROM products), (SELECT count(*) FROM lines), (SELECT sum(quantity) FROM stock),
         (SELECT sum(state) FROM parcels), (SELECT count(*) FROM reviews WHERE words @@ 'a3'),
         max(id), sum((new ->> 'quantity')::int), sum((old ->> 'id')::int8) FROM audit"""
 
