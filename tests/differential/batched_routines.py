@@ -3,8 +3,9 @@
     python -m tests.differential.batched_routines --seed 7 --minutes 5
 
 Each case has generated routines, also such that must not be batched, and some statements that call them for many rows.  These run with
-`batch_routines` on and off, and in PostgreSQL.  Results, notices, errors, all tables and the sequence of the log must be equal.
-Every other case runs on a node with `small_sizes`, so that its few rows go by columns, and in several batches.
+`batch_routines` on and off, and in PostgreSQL.  Results, messages, errors, all tables and the sequences must be equal.
+Every other case runs on a node with `small_sizes`, so that its few rows go by columns, and in several batches.  In every third
+the table has partitions.
 """
 
 import itertools
@@ -40,19 +41,40 @@ TABLES = """
     CREATE TABLE parted (id serial, item int, body text) PARTITION BY RANGE (item);
     CREATE TABLE parted_low PARTITION OF parted FOR VALUES FROM (MINVALUE) TO (9);
     CREATE TABLE parted_rest PARTITION OF parted DEFAULT;
+    CREATE TABLE versioned (id int PRIMARY KEY, total int, version int);
     CREATE FUNCTION label_of(int) RETURNS text LANGUAGE sql STABLE AS 'SELECT label FROM parents WHERE id >= $1 ORDER BY id';
     CREATE FUNCTION note_it(int) RETURNS void LANGUAGE sql AS $$INSERT INTO log (op, item) VALUES ('sql', $1)$$"""
-NAMES = ("parents", "items", "log", "twin", "linked", "tags", "parted")
+PARTITIONED = (
+    TABLES.replace("(qty * 2) STORED)", "(qty * 2) STORED) PARTITION BY RANGE (id)")
+    + """;
+    CREATE TABLE items_low PARTITION OF items FOR VALUES FROM (MINVALUE) TO (12);
+    CREATE TABLE items_middle PARTITION OF items FOR VALUES FROM (12) TO (75);
+    CREATE TABLE items_high PARTITION OF items FOR VALUES FROM (75) TO (MAXVALUE)"""
+)
+VERSIONING = (
+    *["NEW.version := coalesce(OLD.version, 0) + 1"] * 3,
+    "IF NEW.total % 5 = 0 THEN RETURN NULL; END IF",
+    "NEW.version := 100 / (NEW.total - 20)",
+    "INSERT INTO log (op, item) VALUES ('version', NEW.total % 50)",
+    "NEW.version := (SELECT count(*) FROM log)",
+    "NEW.version := nextval('tickets')",
+    "RAISE NOTICE 'version of %', NEW.id",
+    "PERFORM pg_notify('changes', 'version ' || NEW.total)",
+)
+"""Bodies for the trigger of a table that other triggers write."""
+NAMES = ("parents", "items", "log", "twin", "linked", "tags", "parted", "versioned")
 REFILL = f"""
     SET session_replication_role = replica;
     {" ".join([f"DELETE FROM {name};" for name in reversed(NAMES)])}
     INSERT INTO parents SELECT g, 0, nullif('p' || g % 4, 'p3') FROM generate_series(0, 5) g;
     INSERT INTO items SELECT g, g / 6, nullif(g * 7 % 11, 3), g * 1.25, nullif('n' || g % 5, 'n2'), jsonb_build_object('k', g % 3)
         FROM generate_series(1, {ROWS}) g;
+    INSERT INTO versioned SELECT g, 0, 0 FROM generate_series(0, 5) g;
     RESET session_replication_role;
     SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1), setval('tickets', 1)"""
 _OF_ROW = {"id": "coalesce(NEW.id, OLD.id)", "qty": "NEW.qty", "parent": "coalesce(NEW.parent, OLD.parent)", "note": "OLD.note"}
 _OF_ARGUMENTS = {"id": "a", "qty": "(a * 3 % 7)", "parent": "(a / 6)", "note": "b"}
+_LAST = "the last notification"
 _DECLARED = "DECLARE n int := 2; s text; d numeric; r record; p parents%ROWTYPE;"
 
 
@@ -118,6 +140,12 @@ class BodyGenerator:
             f"INSERT INTO log (item, body) SELECT {{id}}, {text}",
             "n := nextval('tickets')",
             "INSERT INTO linked VALUES (1, nextval('tickets'))",
+            *["UPDATE versioned SET total = total + coalesce({qty}, 1) WHERE id = {parent}"] * 2,
+            "UPDATE versioned SET total = {id} WHERE id <= {parent}",
+            "INSERT INTO versioned VALUES ({id} % 9, 1) ON CONFLICT (id) DO UPDATE SET total = versioned.total + 1",
+            *[f"PERFORM pg_notify('changes', {text})"] * 2,
+            "EXECUTE 'INSERT INTO log (item) VALUES ($1)' USING {id}",
+            f"EXECUTE format('INSERT INTO %I (body, item) VALUES ($2, $1)', 'log') USING {{id}}, {text}",
         ]
         if not self._is_tame:
             choices += [
@@ -128,7 +156,8 @@ class BodyGenerator:
                 "INSERT INTO log (item) SELECT id FROM parents WHERE id < {parent} ORDER BY id",
                 "DELETE FROM log WHERE item = {id} - 1",
                 "n := nextval('log_id_seq')",
-                "EXECUTE 'INSERT INTO log (item) VALUES ($1)' USING {id}",
+                "EXECUTE format('INSERT INTO log (item) VALUES (%s)', {id} % 2)",
+                "PERFORM pg_notify(CASE WHEN {id} <> 19 THEN 'changes' END, 'x')",
             ]
         return self._one(*choices)
 
@@ -144,6 +173,8 @@ class BodyGenerator:
             "PERFORM FROM parents WHERE id > {qty}",
             f"RAISE {self._one('NOTICE', 'DEBUG', 'DEBUG')} 'at % with %', {{id}}, {self.text()}",
             "ASSERT {id} > -1",
+            "EXECUTE 'SELECT label, id FROM parents WHERE id > $1 ORDER BY id' INTO s, n USING {parent}",
+            "EXECUTE 'SELECT 1 FROM parents WHERE id < $1' USING {parent}",
         ]
         if self._is_trigger:
             assigned = [f"NEW.qty := {self.number()}", f"NEW.note := left({self.text()}, 9)", "NEW.price := NEW.price / 3", "NEW := OLD"]
@@ -154,7 +185,7 @@ class BodyGenerator:
             choices += [
                 "IF {id} = 21 THEN RAISE EXCEPTION 'refused %', {id}; END IF",
                 "SELECT id INTO STRICT n FROM parents WHERE id > {parent} + 3",
-                "FOR i IN 1..2 LOOP n := n + i; END LOOP",
+                "FOR i IN 1..{id} LOOP n := n + i; END LOOP",
                 "PERFORM FROM parents WHERE id < {parent}; GET DIAGNOSTICS n = ROW_COUNT",
                 "s := r.label",
             ]
@@ -179,7 +210,27 @@ class BodyGenerator:
             f"CASE {{id}} % 3 WHEN 0 THEN {inner} WHEN 1, 2 THEN {other} ELSE NULL; END CASE",
             f"DECLARE n text := {{id}}; BEGIN s := n || s; END; {inner[:-1]}",
             f"BEGIN {inner} EXCEPTION WHEN OTHERS THEN s := SQLSTATE; END",
+            *[self._loop(inner, other, f"loop_{depth}")] * 2,
         )
+
+    def _loop(self, first: str, second: str, label: str) -> str:
+        leave = self._one("", "", f"EXIT WHEN {self.condition()};", f"CONTINUE WHEN {self.condition()};")
+        leave = self._one(leave, leave, f"FOR j IN 1..2 LOOP {self._one('EXIT', 'CONTINUE')} {label} WHEN j = {{id}} % 4; END LOOP;")
+        head, begin = self._chance.choice(
+            [
+                ("FOR i IN 1..2", "n := n + i;"),
+                ("FOR i IN REVERSE {id} % 5..1 BY 2", "n := i;"),
+                ("WHILE turns < {id} % 3", "turns := turns + 1;"),
+                ("", "turns := turns + 1; EXIT WHEN turns > {id} % 3;"),
+                ("FOR r IN SELECT id, label FROM parents WHERE id > {parent} + 2 ORDER BY id", "s := r.label;"),
+                ("FOR n, s IN SELECT id, label FROM parents WHERE id > {parent} + 2 ORDER BY id", ""),
+                ("FOR p IN EXECUTE 'SELECT * FROM parents WHERE id < $1 - 3 ORDER BY id' USING {parent}", ""),
+                ("FOR s IN SELECT key FROM jsonb_each_text(jsonb_build_object('a', {id}, 'b', {qty})) WHERE value > '2'", ""),
+                ("FOREACH n IN ARRAY (ARRAY[{id}, {qty}, 3])[1:{id} % 4]", ""),
+                ("FOREACH s IN ARRAY '{{u,v}}'::text[]", ""),
+            ]
+        )
+        return f"DECLARE turns int := 0; BEGIN <<{label}>> {head} LOOP {begin} {first} {leave} {second} END LOOP; END"
 
     def body(self) -> str:
         last = self._return() if not self._is_trigger else "IF TG_OP = 'DELETE' THEN RETURN OLD; END IF; RETURN NEW"
@@ -194,6 +245,9 @@ def draw_routines(chance: Random) -> list[str]:
         body = BodyGenerator(chance, is_trigger=False, may_write=volatility == "VOLATILE" and chance.random() < 0.5, helpers=0).body()
         options = f"{volatility} {chance.choice(('', '', 'STRICT'))}"
         made.append(f"CREATE OR REPLACE FUNCTION helper_{at}(a int, b text) RETURNS int LANGUAGE plpgsql {options} AS $${body}$$")
+    versioning = f"BEGIN {chance.choice(VERSIONING)}; RETURN NEW; END"
+    made.append(f"CREATE OR REPLACE FUNCTION versioning() RETURNS trigger LANGUAGE plpgsql AS $${versioning}$$")
+    made.append("CREATE OR REPLACE TRIGGER versioning BEFORE INSERT OR UPDATE ON versioned FOR EACH ROW EXECUTE FUNCTION versioning()")
     made += [f"DROP FUNCTION IF EXISTS fired_{at} CASCADE" for at in range(3)]
     for at in range(chance.randint(1, 3)):
         body = BodyGenerator(chance, is_trigger=True, may_write=chance.random() < 0.6, helpers=2).body()
@@ -237,7 +291,9 @@ def outcome(connection: psycopg.Connection, statement: Statement) -> dict[str, o
     """Run a statement on new rows, and return all that a client can see of it."""
     connection.execute(REFILL.encode())
     seen: dict[str, object] = {"notices": (notices := list[str | None]())}
+    heard = list[str]()
     connection.add_notice_handler(note := lambda notice: notices.append(notice.message_primary))
+    connection.add_notify_handler(hear := lambda notification: heard.append(notification.payload))
     try:
         with connection.cursor() as cursor:
             if statement.copied:
@@ -252,6 +308,11 @@ def outcome(connection: psycopg.Connection, statement: Statement) -> dict[str, o
         seen["error"] = error.sqlstate, error.diag.message_primary if error.sqlstate[:2] in ("P0", "XX") else ""
     finally:
         connection.remove_notice_handler(note)
+    connection.execute(f"NOTIFY changes, '{_LAST}'".encode())
+    while _LAST not in heard:
+        connection.execute("SELECT")
+    connection.remove_notify_handler(hear)
+    seen["notifications"] = heard
     return seen | {name: sorted(connection.execute(f"SELECT t::text FROM {name} t".encode()).fetchall()) for name in NAMES}
 
 
@@ -263,14 +324,21 @@ def differences(postgres: str, seeds: Iterator[int], counts: Counter[str]) -> It
             stack.callback((node := NodeProcess(None, launcher=launcher)).kill)
             node.start()
             urls.append(f"postgresql://root@{node.address}/defaultdb")
-        theirs, *ours = connections = [stack.enter_context(psycopg.connect(new_database(url, "batches"), autocommit=True)) for url in urls]
-        for connection in connections:
-            connection.execute(f"SET search_path = public; {TABLES}".encode())
-        # All must take the rows in the order of their keys.
-        theirs.execute("SET enable_indexscan = off; SET enable_bitmapscan = off")
-        ours[1].execute("SET executor = rows")
+        databases = [[_connect(stack, url, name, tables) for url in urls] for name, tables in (("plain", TABLES), ("parted", PARTITIONED))]
+        for theirs, _, small in databases:
+            # All must take the rows in the order of their keys.
+            theirs.execute("SET enable_indexscan = off; SET enable_bitmapscan = off")
+            small.execute("SET executor = rows")
         for seed in seeds:
+            theirs, *ours = databases[seed % 3 == 0]
             yield from _case(theirs, ours[seed % 2], seed, counts)
+
+
+def _connect(stack: ExitStack, url: str, name: str, tables: str) -> psycopg.Connection:
+    connection = stack.enter_context(psycopg.connect(new_database(url, f"batches_{name}"), autocommit=True))
+    connection.execute(f"SET search_path = public; {tables}".encode())
+    connection.execute("LISTEN changes")
+    return connection
 
 
 def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, counts: Counter[str]) -> Iterator[str]:
@@ -281,7 +349,7 @@ def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, count
     ours.execute(f"SET default_transaction_isolation = '{chance.choice(('serializable', 'read committed'))}'".encode())
     # SQL leaves open whether a serial column gets its number before or after a function in the same row takes one.
     texts = " ".join(routines)
-    has_open_order = re.search("INSERT|note_it|nextval", " ".join(routines[:2])) and re.search("INSERT[^;]*helper_", texts)
+    has_open_order = re.search("INSERT|note_it|nextval|versioned", " ".join(routines[:2])) and re.search("INSERT[^;]*helper_", texts)
     for statement in [draw_statement(chance) for _ in range(4)]:
         theirs.execute("TRUNCATE items, parents, linked")
         found = {"PostgreSQL": outcome(theirs, statement)} if statement.is_ordered and not has_open_order else {}

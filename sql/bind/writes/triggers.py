@@ -15,7 +15,7 @@ from dsdb.sql.bind.queries.virtual_columns import with_virtual_values
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import TableBinder, WriteTarget
 from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.catalog.code.triggers import NEW, OLD, SEARCH_UPDATE, TriggerDescriptor
+from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, SEARCH_UPDATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.port import CatalogSnapshot
@@ -120,3 +120,11 @@ def _updated_columns(table: TableDescriptor, assigned: Collection[int], binder: 
         and any(used.name in names for used in own_columns(stored_tree(column.generated, Use.GENERATED, table, binder.names)))
     ]
     return {column.column_id for column in (*columns, *generated)}
+
+
+def may_only_compute(bound: BoundTriggers | None) -> bool:
+    """Tell whether a write has only BEFORE triggers for rows, which have no effect unless they run a statement or send a notice."""
+    return bound is None or all(
+        each.descriptor.timing == BEFORE and each.descriptor.is_row and (each.call is None or each.call.routine.language == "plpgsql")
+        for each in bound.triggers
+    )

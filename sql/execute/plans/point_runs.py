@@ -3,7 +3,7 @@
     keys of all runs ─▶ lock and read them with one request ─▶ slice by slice: the steps, run by run ▸ store ▸ check foreign keys
 
 The result is that of single runs, because a run depends only on the rows that it names, and finds them as the earlier runs have left them.
-So each step must be able to join runs (`WriteStep.joins_runs`).
+So each step must be able to join runs (`WriteStep.joins_runs`).  A BEFORE trigger that does more than to compute makes its slice fail.
 
 Invariants:
 - A slice in which anything fails is undone, and no later one runs.  The caller finds the failing run by running them one by one.
@@ -11,7 +11,7 @@ Invariants:
 """
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import TypeAlias
 
@@ -20,6 +20,7 @@ import trio
 from dsdb.scheduler import turn
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.bind.writes.triggers import may_only_compute
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.matching_rows import lock_matching
 from dsdb.sql.execute.operators.row_loops import positions_of
@@ -35,6 +36,7 @@ from dsdb.sql.plan.tree.writes import access_by_keys
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.counts import ScanCounter, count_changes
 from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.attempt import Nesting, OutOfStepError
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -79,11 +81,12 @@ class PointRuns:
             await turn()
             mark, execution.queue = txn.savepoint(), None
             try:
-                evaluated, changed = await self._take_steps(runs[done:], stored, writing)
+                with self._only_computing(execution):
+                    evaluated, changed = await self._take_steps(runs[done:], stored, writing)
                 await writing.store()
                 if execution.queue is not None:
                     await run_queue(execution)
-            except SqlError:
+            except (SqlError, OutOfStepError):
                 txn.rollback_to(mark)
                 break
             finally:
@@ -95,6 +98,12 @@ class PointRuns:
         self._counter.note(execution, done, count)
         count_changes(execution, self._target.table, count, deleted=count if self._deletes else 0)
         return done, count
+
+    def _only_computing(self, execution: Execution) -> AbstractContextManager[None]:
+        if self._compiled.triggers is None:
+            return nullcontext()
+        nesting = execution.attempt.nesting = execution.attempt.nesting or Nesting()
+        return nesting.only_computing()
 
     async def _matching(self, runs: Sequence[Run], stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
         """Return the stored rows that satisfy the conditions of some run, or make them fail.  No run changes any other."""
@@ -123,8 +132,8 @@ class PointRuns:
             for key in keys:
                 old = changed[key] if key in changed else None if (value := stored[key]) is None else decode(value)
                 if old is not None and (not filters or all(holds(old, parameters) is True for holds in filters)):
-                    [new] = await self._write_rows((old,), (old,), writing)
-                    changed[key] = None if self._deletes else new
+                    for new in await self._write_rows((old,), (old,), writing):  # a trigger may skip it
+                        changed[key] = None if self._deletes else new
             count += 1
             if now() > until:
                 break
@@ -133,7 +142,10 @@ class PointRuns:
 
 def point_runs(query: WholeQuery) -> PointRuns | None:
     """Compile a bound statement, if its runs can form batches."""
-    if query.modify is None or (write := write_of(query.modify)).triggers is not None or (access := access_by_keys(query)) is None:
+    if query.modify is None:
+        return None
+    write = write_of(query.modify)
+    if not may_only_compute(write.triggers) or write.table.is_view or (access := access_by_keys(query)) is None:
         return None
     compiled = CompiledWrite(write, query.modify.values, compile_operator)
     steps = compiled.steps(write.actions[0], compiled.columns)

@@ -17,7 +17,7 @@ Invariants:
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import compress, islice
+from itertools import compress, groupby, islice
 from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
@@ -36,10 +36,10 @@ from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, conce
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
-from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Phase, Rows, WriteSteps
+from dsdb.sql.execute.writes.step_forms import Batch, BatchStep, ColumnStep, Leeway, Phase, Rows, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.writing import LeafTurn, Writing
 from dsdb.sql.locks.lock_rows import table_lock
-from dsdb.sql.resources.slices import slices
+from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.column_changes import datum_rows, table_batch
@@ -312,3 +312,57 @@ class Route(ColumnStep):
                     new_rows = list(await each.rows(old_rows, new_rows, part))
                 await turn()
             await part.store()
+
+
+class RouteWithTriggers(Route, BatchStep):
+    """The step if leaves have triggers for rows.  A batch first completes all rows, leaf by leaf, and then writes them in their order."""
+
+    def __init__(self, leaves: Leaves[Any], action: Action) -> None:
+        super().__init__(leaves, action, is_row_by_row=True, shares_table=False)
+        self.rest = _WriteCompleted(self)
+
+    async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, leeway: Leeway) -> tuple[Rows, Rows] | None:
+        """Fire the BEFORE triggers.  They may only compute, because those of a later leaf may fail, and no row may leave its leaf."""
+        made = list(rows)
+        for leaf, places in self._by_leaf(olds or map(partial(within_bounds, self._write), rows), writing):
+            own_olds, own = [leaf.row_of(olds[at]) for at in places] if olds else [], [leaf.row_of(rows[at]) for at in places]
+            (complete, _), part = leaf.steps(self._number, self._command), leaf.part_of(writing)
+            if part.is_disturbed or (completed := await _completed(complete, own_olds, own, part)) is None:
+                return None
+            may_leave = self._command == UPDATE or (self._command == INSERT and complete.is_row_by_row)
+            for some in slices(list(zip(places, completed)), len(leaf.places)):
+                for at, row in some:
+                    if may_leave and not stays(self._leaves, leaf, row):
+                        return None
+                    made[at] = leaf.whole_row(row)
+                await pause(some)
+        return olds, made
+
+    async def write_completed(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        """Give completed rows to the other steps of their leaves.  Only adjacent rows go together, because AFTER triggers see the order."""
+        made, leaf_ids = list[Row](), [self._keys.leaf_of(row).table_id for row in olds or rows]
+        for table_id, adjacent in groupby(range(len(rows)), leaf_ids.__getitem__):
+            leaf, places = self._leaves.of(self._keys.tree.by_id[table_id], writing.run.execution), list(adjacent)
+            own_olds, own = [leaf.row_of(olds[at]) for at in places] if olds else [], [leaf.row_of(rows[at]) for at in places]
+            made += await self._finished(leaf, leaf.steps(self._number, self._command)[1], own_olds, own, leaf.part_of(writing))
+        writing.count += len(made)
+        return made
+
+
+class _WriteCompleted(WriteStep):
+    """The rest of a batch of `RouteWithTriggers`."""
+
+    def __init__(self, route: RouteWithTriggers) -> None:
+        self._route = route
+
+    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        return await self._route.write_completed(olds, rows, writing)
+
+
+async def _completed(steps: WriteSteps, olds: Rows, rows: Rows, part: Writing) -> Rows | None:
+    """Complete the rows of a leaf on trial.  Return None if each must go alone."""
+    if not steps.is_row_by_row:
+        return await steps.all_rows(olds, rows, part)
+    if steps.batched is None or (begun := await steps.batched.begin(olds, rows, part, Leeway(skips=False, writes=False))) is None:
+        return None
+    return await steps.batched.after.all_rows(*begun, part)

@@ -7,7 +7,6 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import NamedTuple
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
@@ -15,50 +14,27 @@ from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.writes.triggers import run_events
+from dsdb.sql.execute.writes.triggers import AsRole, run_events
 from dsdb.sql.parse.session.transactions import SetConstraints
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
-from dsdb.sql.session.state.trigger_queue import Constraint, DeferredQueue, Event, Handler
-from dsdb.sql.table.table_rows import Row
+from dsdb.sql.session.state.trigger_queue import Constraint, DeferredQueue, Event
 
 with deferrable_imports():
     from dsdb.sql.execute.writes.exclusions import check_deferred_exclusions, check_exclusions
     from dsdb.sql.execute.writes.foreign_keys import check_deferred_keys, enforce_foreign_keys
     from dsdb.sql.execute.writes.trigger_batches import run_in_batches
     from dsdb.sql.execute.writes.unique_keys import check_unique_keys
-    from dsdb.sql.session.commands.definers import as_owner
 
 _TAG = "SET CONSTRAINTS"
 _NOT_IN_TXN_BLOCK = Notice("SET CONSTRAINTS can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
-
-
-class _AsRole(NamedTuple):
-    """A handler that runs as the role that has queued its event."""
-
-    handler: Handler
-    role_id: int
-
-    @property
-    def constraint(self) -> Constraint:
-        return self.handler.constraint
-
-    @property
-    def table_id(self) -> int:
-        return self.handler.table_id
-
-    async def handle(self, values: Row, execution: Execution) -> None:
-        if execution.catalog.role_by_id(self.role_id) is None:
-            raise UndefinedObjectError(f'the role that has fired trigger "{self.constraint.name}" was dropped')
-        with as_owner(execution, self.role_id):
-            await self.handler.handle(values, execution)
 
 
 def _with_role(events: list[Event], execution: Execution) -> list[Event]:
     session = execution.session
     if not session.settings.postgres.defers_with_role or (role := execution.catalog.role(session.current_user)) is None:
         return events
-    handlers = {event[0]: _AsRole(event[0], role.role_id) for event in events}
+    handlers = {event[0]: AsRole(event[0], role.role_id) for event in events}
     return [(handlers[event[0]], *event[1:]) for event in events]
 
 

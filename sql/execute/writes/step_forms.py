@@ -183,6 +183,8 @@ class BatchStep(WriteStep, ABC):
     """A step that `is_row_by_row`, but can try a batch of rows."""
 
     is_row_by_row = True
+    rest: WriteStep | None = None
+    """Does the work that `try_rows` leaves, because it cannot be undone."""
 
     @abstractmethod
     async def try_rows(self, olds: Rows, rows: Rows, writing: Writing, leeway: Leeway) -> tuple[Rows, Rows] | None:
@@ -277,7 +279,10 @@ class WriteSteps:
                 return None
             tried.append((before, step))
             begin = at + 1
-        return BatchedSteps(tried, WriteSteps(self._listed[begin:], has_olds=self._has_olds)) if tried else None
+        if not tried:
+            return None
+        left = [] if (rest := tried[-1][1].rest) is None else [(self._listed[begin - 1][0], rest)]
+        return BatchedSteps(tried, WriteSteps([*left, *self._listed[begin:]], has_olds=self._has_olds))
 
     def cut(self, phase: Phase) -> "tuple[WriteSteps, WriteSteps]":
         """Return the steps before a phase, and the others."""

@@ -29,7 +29,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.long_values import needs_thread
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.execute.writes.routing import Leaves, Route, descended, within_bounds
+from dsdb.sql.execute.writes.routing import Leaves, Route, RouteWithTriggers, descended, has_row_triggers, within_bounds
 from dsdb.sql.execute.writes.step_forms import (
     Batch,
     BatchStep,
@@ -155,9 +155,15 @@ class CompiledWrite:
             yield from self._later(action)
             return
         # Each row takes the other steps in its leaf.  Only the transition tables belong to the partitioned table.
-        yield Phase.CHECK, Route(self.leaves, action, is_row_by_row=self._calls_volatile, shares_table=self._shares_table)
+        yield Phase.CHECK, self._route(self.leaves, action)
         if triggers is not None and triggers.queues_rows:
             yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=False, keeps_order=False)
+
+    def _route(self, leaves: "Leaves[CompiledWrite]", action: Action) -> Route:
+        is_plain = not (self._calls_volatile or self._shares_table or self.write.command == MERGE)
+        if is_plain and leaves.keys.tree.memo(has_row_triggers):
+            return RouteWithTriggers(leaves, action)
+        return Route(leaves, action, is_row_by_row=self._calls_volatile, shares_table=self._shares_table)
 
     def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, WriteStep]]:
         write, triggers, command, changeable = self.write, self.triggers, action.command, self._changeable
@@ -286,6 +292,7 @@ class _BeforeTriggers(WriteStep):
     """Fires the BEFORE or INSTEAD OF triggers for a row."""
 
     is_row_by_row = True
+    joins_runs = True  # while they only compute
 
     def __init__(self, triggers: TableTriggers, command: str) -> None:
         self._triggers, self._command = triggers, command

@@ -9,10 +9,10 @@ Invariants:
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 from functools import partial
 from itertools import groupby, islice
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import msgspec
 import numpy as np
@@ -27,7 +27,7 @@ from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_va
 from dsdb.sql.execute.operators.duckdb_runs import row_parts
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
-from dsdb.sql.execute.writes.triggers import TableTriggers, Trigger, fire_built_in, run_events
+from dsdb.sql.execute.writes.triggers import AsRole, TableTriggers, Trigger, fire_built_in, run_events
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
@@ -152,21 +152,30 @@ async def _fire_after(fired: Sequence[tuple[Trigger, ChangedRows]], execution: E
 
 async def run_in_batches(events: Iterable[Event], execution: Execution) -> None:
     """Run queued events.  Those of row triggers that follow each other form batches."""
-    for may_batch, following in groupby(events, partial(_may_batch, execution)):
+    for (may_batch, _), following in groupby(events, partial(_kind_of, execution)):
         while some := list(islice(following, EVENTS_MAX)):
-            if not may_batch or len(some) < bulk_limits.CALLS_MIN or not await _fire_after(_by_trigger(some), execution):
+            if not may_batch or len(some) < bulk_limits.CALLS_MIN or not await _fire_events(some, execution):
                 await run_events(some, execution)
 
 
-def _may_batch(execution: Execution, event: Event) -> bool:
+def _kind_of(execution: Execution, event: Event) -> tuple[bool, int | None]:
+    """Tell whether an event can be part of a batch, and as which role it runs."""
+    trigger, role_id = handler if type(handler := event[0]) is AsRole else (handler, None)
     # The transaction may have replaced the function of a deferred trigger.
-    return type(trigger := event[0]) is Trigger and trigger.sees_only_its_row and (execution.draft is None or not trigger.may_wait)
+    return type(trigger) is Trigger and trigger.sees_only_its_row and (execution.draft is None or not trigger.may_wait), role_id
+
+
+async def _fire_events(events: Sequence[Event], execution: Execution) -> bool:
+    """Do what `_fire_after` does, for events of one kind."""
+    with first.acting(execution) if type(first := events[0][0]) is AsRole else nullcontext():
+        return await _fire_after(_by_trigger(events), execution)
 
 
 def _by_trigger(events: Sequence[Event]) -> list[tuple[Trigger, ChangedRows]]:
     places = defaultdict[Trigger, list[int]](list)
     for at, event in enumerate(events):
-        places[event[0]].append(at)
+        handler = event[0]
+        places[cast("Trigger", handler.handler) if type(handler) is AsRole else handler].append(at)
     fired = []
     for trigger, own in places.items():
         columns, (_, *items) = trigger.table.table.columns, zip(*map(events.__getitem__, own))

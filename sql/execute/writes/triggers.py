@@ -10,7 +10,9 @@ Not here: storing the rows between the triggers (`dsdb.sql.execute.writes.writin
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
 from functools import cached_property
+from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
@@ -24,7 +26,14 @@ from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, SEARCH_UPD
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, TriggerProtocolError, UndefinedColumnError
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    InvalidParameterError,
+    NullNotAllowedError,
+    TriggerProtocolError,
+    UndefinedColumnError,
+    UndefinedObjectError,
+)
 from dsdb.sql.execute.operators.duckdb_runs import table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -39,7 +48,7 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs, inputs_of
 from dsdb.sql.session.state.result import Result
-from dsdb.sql.session.state.trigger_queue import Event, Transition, TriggerEvent
+from dsdb.sql.session.state.trigger_queue import Constraint, Event, Handler, Transition, TriggerEvent
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.text.names import name_parts
 from dsdb.sql.types.search.configurations import REGCONFIG, built_in_configuration
@@ -48,6 +57,7 @@ from dsdb.sql.types.sql_type import TEXT, SqlType
 
 with deferrable_imports():
     from dsdb.sql.execute.writes.set_scalars import SetScalar
+    from dsdb.sql.session.commands.definers import as_owner
 
 QUEUED_SHARE = 4
 """The rows that wait for AFTER triggers in Arrow form may take this part of the memory for queries."""
@@ -132,6 +142,34 @@ class Trigger:
             if name is not None:
                 given.append(await self.table.transition_table(self.command, name, execution, is_new=is_new))
         await self.fire(old, new, execution, inputs=inputs_of(tuple(given), None) if given else NO_INPUTS)
+
+
+class AsRole(NamedTuple):
+    """A handler that runs as the role that has queued its event."""
+
+    handler: Handler
+    role_id: int
+
+    @property
+    def constraint(self) -> Constraint:
+        """See `Handler`."""
+        return self.handler.constraint
+
+    @property
+    def table_id(self) -> int:
+        """See `Handler`."""
+        return self.handler.table_id
+
+    def acting(self, execution: Execution) -> AbstractContextManager[None]:
+        """Return a context in which the session has the role.  Raises UndefinedObjectError."""
+        if execution.catalog.role_by_id(self.role_id) is None:
+            raise UndefinedObjectError(f'the role that has fired trigger "{self.constraint.name}" was dropped')
+        return as_owner(execution, self.role_id)
+
+    async def handle(self, values: Row, execution: Execution) -> None:
+        """See `Handler`."""
+        with self.acting(execution):
+            await self.handler.handle(values, execution)
 
 
 class TableTriggers:

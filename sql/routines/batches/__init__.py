@@ -1,6 +1,6 @@
 """Routines over sets: each statement of a body runs once for a batch of calls.
 
-A batch begins as a *trial*, which reads and computes, but only notes its writes and notices.  If no call could have seen the effects of
+A batch begins as a *trial*, which reads and computes, but only notes its writes and messages.  If no call could have seen the effects of
 another, the batch then makes these in the order of the calls.  Otherwise, and after any error, it leaves nothing, and the caller makes
 one call after another.
 

@@ -1,7 +1,7 @@
 """A batch of calls: tries them together, and then makes their effects in their order.
 
 Invariants:
-- The results, the written rows, their numbers from sequences and the notices are those of one call after another.
+- The results, the written rows, their numbers from sequences, the notices and the notifications are those of one call after another.
 - No call reads a table that a call writes, or that the calling statement is in the middle of writing.
 - A batch that fails leaves nothing.  The calls that replace it get the numbers that it has taken from sequences.
 - Under READ COMMITTED, all queries of a trial share one fresh snapshot (rule 47).  A write may wait for a lock, after which single calls
@@ -23,21 +23,24 @@ from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.execute.operators.call_batches import Allowed, Returned
 from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_values
 from dsdb.sql.execute.operators.calls_ahead import STEPS_PER_CALL_MAX
+from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding, clear_frames
+from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_statement
 from dsdb.sql.routines.batches.writes import CallContext, HeldWrite, family_id, make_writes
 from dsdb.sql.routines.catalog_release import commits_with_catalog, leave_catalog
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.subtransactions import subtransaction
 from dsdb.sql.session.commands.definers import own_settings
+from dsdb.sql.session.commands.notifications import notification_of
 from dsdb.sql.session.commands.sequences import next_values, numbers_on_trial, usable_sequence
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.tables import TableChangedError
 from dsdb.sql.session.state.attempt import BatchCounts, Nesting, OutOfStepError
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
-from dsdb.sql.types.sql_type import BIGINT
+from dsdb.sql.types.sql_type import BIGINT, VOID
 
 T = TypeVar("T")
 
@@ -45,6 +48,10 @@ DEPTH_MAX = 8
 """Calls within calls in a batch."""
 NESTING_MAX = 4
 """Single calls around a batch.  Deeper ones may be a recursion, which needs their check of the stack."""
+TURNS_MAX = 100
+"""Turns of all loops in a batch.  Single calls run a long loop faster."""
+CALLS_PER_TURN_MIN = 2
+"""A turn of a batch costs about as much as this many calls."""
 FAILURES = (OutOfStepError, TableChangedError, SqlError)
 """The errors after which single calls replace a batch."""
 FAILURES_MAX = 2
@@ -88,6 +95,8 @@ class Batch:
         self._queries: list[tuple[CallContext, Callable[[], Awaitable[bool]]]] = []
         """Each runs a query again, and tells whether it has the same results."""
         self._notices: list[tuple[int, Frame, Notice]] = []
+        self._notifications: list[tuple[int, Notification]] = []
+        self._turns = 0
         self._holding, self._size_bytes = Holding(), 0
         self.snapshot = ExitStack()
         """Ends the snapshot of its queries."""
@@ -139,7 +148,28 @@ class Batch:
         [values] = await next_values(execution, [names.first], names.count)
         return CallValues.of_items(BIGINT, list(values))
 
+    async def notify(self, order: Places, channels: CallValues, payloads: CallValues) -> CallValues:
+        """Run pg_notify() for some calls.  Raises as `call`."""
+        if not self.may_have_effects:
+            raise OutOfStepError("calls pg_notify() where not each call is sure to be made")
+        self.count_memory([channels, payloads])
+        for part in slices(list(zip(order.tolist(), channels.items(), payloads.items())), 3):
+            self._notifications += [(place, notification_of(self._execution, channel, payload)) for place, channel, payload in part]
+            await pause(part)
+        return CallValues.same(VOID, "", len(order))
+
     # ---- What the calls do ----
+
+    @property
+    def turns_left(self) -> int:
+        """The number of further turns of loops that the batch is worth."""
+        return min(TURNS_MAX, max(self.calls.values()) // CALLS_PER_TURN_MIN) - self._turns
+
+    def count_turn(self) -> None:
+        """Count a turn of a loop.  Raises OutOfStepError."""
+        if self.turns_left <= 0:
+            raise OutOfStepError("has too many turns")
+        self._turns += 1
 
     def count_memory(self, values: Iterable[CallValues]) -> None:
         """Count values as memory of the statement until the batch ends.  Raises OutOfMemoryError."""
@@ -156,6 +186,8 @@ class Batch:
         Its work is limited, because single calls might never reach it.
         """
         nesting, root = self._nesting, self._execution.root
+        if _only_computes(nesting):
+            raise OutOfStepError
         nesting.steps_max = nesting.steps + STEPS_PER_CALL_MAX * max(self.calls.values())
         if nesting.reader is not None:
             return
@@ -218,14 +250,23 @@ class Batch:
                 raise OutOfStepError(f'reads "{writes[0].write.table.name}", which other calls write')
 
     async def make_effects(self) -> None:
-        """Make the writes, and send the notices.  Raises one of `FAILURES`, after it has undone the writes."""
+        """Make the writes, and send the notifications and notices.  Raises one of `FAILURES`, after it has undone the writes."""
         if self._writes:
             async with subtransaction(self._execution, self._nesting, None, undone_by=FAILURES):
                 for writes in self._writes.values():
-                    await make_writes(writes)
+                    await self._write(writes)
                 await self._check_queries()
+        for _, notification in sorted(self._notifications, key=itemgetter(0)):
+            self._execution.txn.defer(notification)
         for _, frame, notice in sorted(self._notices, key=itemgetter(0)):
             frame.notice(notice)
+
+    async def _write(self, writes: Sequence[HeldWrite]) -> None:
+        try:
+            with self._nesting.only_computing():
+                await make_writes(writes)
+        except OutOfStepError:
+            raise OutOfStepError(f'it writes to "{writes[0].write.table.name}", whose trigger does more than to compute its row') from None
 
     async def _check_queries(self) -> None:
         with self.snapshot:
@@ -246,7 +287,7 @@ async def run_batch(
         for each in counts:
             each.obstacle = obstacle or each.obstacle
         return None
-    batch = Batch(execution, nesting, bodies, allowed)
+    batch = Batch(execution, nesting, bodies, Allowed(writes=False, notices=False) if _only_computes(nesting) else allowed)
     nesting.atomic += 1
     try:
         with numbers_on_trial(execution) as give_back:
@@ -267,6 +308,11 @@ async def run_batch(
         own.calls, own.batches = own.calls + calls, own.batches + 1
     result: T = found
     return result
+
+
+def _only_computes(nesting: Nesting) -> bool:
+    """Tell whether the calls of a batch may neither read nor have effects, as single ones in their place."""
+    return nesting.depth + 1 >= nesting.computing_depth
 
 
 def _obstacle(execution: Execution, nesting: Nesting) -> str:

@@ -25,10 +25,11 @@ from dsdb.sql.session.state.attempt import OutOfStepError
 
 ORDERED_CALLS = (SEQUENCE_CALLS | FETCHING_FUNCTIONS | {"random", "crypt"}) - {NEXT_VALUE}
 """Functions whose values depend on the order of the calls, or that need a statement of their own."""
+_NOTIFY = "pg_notify"
 
 
 class _InnerCall(NamedTuple):
-    """A call of a routine or of nextval().  name: of the column with its results; is_certain: no condition can skip it."""
+    """A call of a routine, nextval() or pg_notify().  name: of the column with its results; is_certain: no condition can skip it."""
 
     name: str
     call: Call
@@ -59,7 +60,7 @@ class Formulas:
                 return None
             if node.routine is None and node.name in ORDERED_CALLS:
                 raise OutOfStepError(f"calls {node.name}()")
-            if node.routine is None and node.name != NEXT_VALUE:
+            if node.routine is None and node.name not in (NEXT_VALUE, _NOTIFY):
                 return None
             if (origin := node.origin or id(node)) not in self._names:
                 arguments = [self._compiled(each, is_certain=is_certain) for each in node.operands]
@@ -75,9 +76,11 @@ class Formulas:
         for name, call, arguments, is_certain in self._calls:
             values = [await each.of(inputs, count, begin_run()) for each in arguments]
             outer, batch.may_have_effects = batch.may_have_effects, batch.may_have_effects and is_certain
-            if call.routine is None:
-                inputs[name] = await batch.next_values(values[0], begin_run().execution)
-            else:
+            if call.routine is not None:
                 inputs[name] = await batch.values_of(call.routine, order, values)
+            elif call.name == _NOTIFY:
+                inputs[name] = await batch.notify(order, *values)
+            else:
+                inputs[name] = await batch.next_values(values[0], begin_run().execution)
             batch.may_have_effects = outer
         return [await each.of(inputs, count, begin_run()) for each in self._scalars]

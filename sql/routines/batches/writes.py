@@ -5,7 +5,8 @@
                                                 of equal runs of an idempotent UPDATE only the last is made
 
 Invariants:
-- Only writes whose effects are all known can wait: their tables have no triggers, rules or actions of foreign keys.
+- Only writes whose effects are all known can wait: their tables have no rules or actions of foreign keys, and only triggers that
+  compute their own row (`Nesting.only_computing`).
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -21,6 +22,8 @@ import pyarrow as pa
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.bind.writes.trigger_fields import changed_by_triggers
+from dsdb.sql.bind.writes.triggers import may_only_compute
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT, UPDATE
@@ -80,10 +83,12 @@ class WaitingWrite:
         members = (write.table,) if write.partitions is None else write.partitions.tree.members
         if write.is_returning:
             raise OutOfStepError("uses the result of a write")
-        if write.triggers or write.table_rules or write.table.is_view or any(each.triggers for each in members[1:]):
-            raise OutOfStepError(f'writes to "{write.table.name}", which has triggers or rules')
+        if not may_only_compute(write.triggers) or write.table_rules or write.table.is_view or any(each.triggers for each in members[1:]):
+            raise OutOfStepError(f'writes to "{write.table.name}", which has rules, or other triggers than BEFORE each row')
         actions = [*write.actions, *filter(None, [write.conflict and write.conflict.update])]
         changed = write.rules.with_generated([at for each in actions if each.command == UPDATE for at in each.assigned])
+        if write.triggers is not None and any(each.command == UPDATE for each in actions):
+            changed = write.rules.with_generated([*changed, *changed_by_triggers(write.triggers)])
         references = write.writer.references
         if write.partitions is None:
             loses_keys = references is not None and (references.has_children if write.deletes else references.may_lose_keys(changed))
@@ -91,14 +96,15 @@ class WaitingWrite:
             loses_keys = (write.deletes or bool(changed)) and any(each.referenced_by for each in members)
         if loses_keys:
             raise OutOfStepError(f'changes keys of "{write.table.name}" that other rows may refer to')
-        self.is_idempotent = write.command == UPDATE and write.partitions is None and _is_idempotent(query, modify, changed)
+        is_plain = write.partitions is None and write.triggers is None
+        self.is_idempotent = write.command == UPDATE and is_plain and _is_idempotent(query, modify, changed)
         """Whether a run changes nothing that a later run with equal parameters does not set again."""
         self.table = write.table
         self.adds_keys = any(each.command == INSERT for each in actions)
         self.parent_ids: Set[int] = {key.parent_id for each in members for key in each.foreign_keys}
         """Of the tables in which its foreign keys look for rows."""
         self.sequence_ids: Set[int] = {each.sequence.sequence_id for action in actions for each in action.numbered}
-        self.values = None if write.is_ordered else self._values_of_row()
+        self.values = None if write.is_ordered or write.triggers else self._values_of_row()
         """Of an INSERT of one row: a scalar for each column.  Serial columns get their numbers later."""
 
     def _values_of_row(self) -> Sequence[Scalar] | None:

@@ -10,14 +10,14 @@ from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement, has_extra_check
 from dsdb.sql.routines.plpgsql.code import Step, awaiting
-from dsdb.sql.routines.plpgsql.queries import Query, query_of, row_type_of_result
+from dsdb.sql.routines.plpgsql.queries import DynamicQuery, Query, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Scope
-from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun, no_set_form
-from dsdb.sql.routines.plpgsql.variables import Target, check_assignable, is_row_target, nulls_of, reference_target, row_target
+from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun
+from dsdb.sql.routines.plpgsql.variables import Target, check_assignable, nulls_of, reference_target, row_target
 from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.sql_type import BOOL, SqlType
 
 _WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE")
 
@@ -44,40 +44,38 @@ def compile_command(statement: syntax.Command, scope: Scope) -> Step:
             run.values[FOUND_SLOT] = run.row_count > 0
 
     async def for_set(run: SetRun) -> None:
-        if not isinstance(query, Query) or not (planned := await run.statement(query)).is_write:
-            raise OutOfStepError("is no plain write")
-        run.sql = query.line
-        if await planned.write():
-            run.store(FOUND_SLOT, CallValues.same(BOOL, True, len(run.active)))
+        if (planned := await run.statement(query)).is_write:
+            is_found = await planned.write()
+            if is_static and is_found:
+                run.store(FOUND_SLOT, CallValues.same(BOOL, True, len(run.active)))
+            elif is_static:
+                run.forget(FOUND_SLOT)
+        elif is_static:
+            raise OutOfStepError("has no destination for its rows")
         else:
-            run.forget(FOUND_SLOT)
+            await planned.rows(ALL)
         run.sql = None
 
     return awaiting(command).with_set_form(for_set)
 
 
-async def _rows_for_set(run: SetRun, query: Query, wanted: int) -> tuple[Result, list[Sequence[Row]]]:
-    """Run a query for a batch, and set FOUND.  Return a result with its columns, and the rows of each call."""
-    if (planned := await run.statement(query)).is_write:
-        raise OutOfStepError("uses the result of a write")
-    run.sql = query.line
-    found, run.sql = await planned.rows(wanted), None
+async def _rows_for_set(run: SetRun, query: Query, wanted: int) -> tuple[SqlType, list[Sequence[Row]]]:
+    """Do what `SetRun.rows` does, and set FOUND."""
+    type_, found = await run.rows(query, wanted)
     run.store(FOUND_SLOT, CallValues.of_items(BOOL, list(map(bool, found))))
-    return Result("", planned.columns), found
+    return type_, found
 
 
-def _into_for_set(query: Query, into: syntax.Into, scope: Scope) -> SetForm:
-    targets, is_row = list(map(scope.reference, into.targets)), is_row_target(into.targets, scope)
+def _into_for_set(query: Query | DynamicQuery, into: syntax.Into, scope: Scope) -> SetForm:
+    targets = list(map(scope.reference, into.targets))
 
     async def for_set(run: SetRun) -> None:
         is_checked = into.is_strict or has_extra_check(run.frame.execution.session.settings, "too_many_rows")
-        result, found = await _rows_for_set(run, query, 2 if is_checked else 1)
-        if (is_checked and set(map(len, found)) != {1}) or not (is_row or len(targets) == len(result.columns)):
-            raise OutOfStepError("finds another number of rows or columns than it needs")
-        nulls = nulls_of(type_ := row_type_of_result(result))
-        values = CallValues.of_items(type_, [rows[0] if rows else nulls for rows in found])
-        for target, own in zip(targets, [values] if is_row else values.fields_or_nulls()):
-            await run.assign(target, own)
+        type_, found = await (_rows_for_set(run, query, 2 if is_checked else 1) if isinstance(query, Query) else run.rows(query, ALL))
+        if is_checked and set(map(len, found)) != {1}:
+            raise OutOfStepError("finds another number of rows than it needs")
+        nulls = nulls_of(type_)
+        await run.assign_rows(targets, CallValues.of_items(type_, [rows[0] if rows else nulls for rows in found]))
 
     return for_set
 
@@ -109,7 +107,7 @@ def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> St
         type_ = row_type_of_result(result)
         await assign(run, type_, rows[0] if rows else nulls_of(type_))
 
-    return awaiting(command_into).with_set_form(_into_for_set(query, into, scope) if isinstance(query, Query) else no_set_form)
+    return awaiting(command_into).with_set_form(_into_for_set(query, into, scope))
 
 
 def _wrong_count(count: int, *, is_static: bool) -> SqlError:

@@ -4,6 +4,8 @@ A loop's body is a `Piece`, which turns over a range, or over each part of the r
 
 Invariants:
 - Only a part of a large result is Python values at a time.
+
+Not here: the loops of a batch of calls (`set_loops`).
 """
 
 import math
@@ -11,7 +13,7 @@ import sys
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Any, assert_never
+from typing import Any, NamedTuple, assert_never
 
 import trio
 
@@ -23,7 +25,9 @@ from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Jump
 from dsdb.sql.routines.plpgsql.code import Piece, PieceWriter, Step, joined, jumping
 from dsdb.sql.routines.plpgsql.cursors import bound_opener, cursor_variable, fetch_row
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result
-from dsdb.sql.routines.plpgsql.scopes import Level, Scope
+from dsdb.sql.routines.plpgsql.scopes import Level, Reference, Scope
+from dsdb.sql.routines.plpgsql.set_loops import SetLoop
+from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun
 from dsdb.sql.routines.plpgsql.variables import Target, is_row_target, nulls_of, read, row_target, scalar_target, variable_target
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD, SqlType
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array
@@ -31,7 +35,15 @@ from dsdb.storage.arrays import firsts_of, lengths_of, make_array
 Parts = Callable[[Activation], AsyncGenerator[tuple[SqlType, Sequence[Any]], None]]
 """Yields the values of a loop's turns in parts, each with their type."""
 CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], Step]
-_AT_HEAD = Step(lambda writer: writer.source.line("run.place = place"), 0)
+_AT_HEAD = Step(lambda writer: writer.source.line("run.place = place"), 0, joined([]).for_set)
+
+
+class _Items(NamedTuple):
+    """What a loop turns over.  assign: gives an item to its variables."""
+
+    parts: Parts
+    assign: Target
+    set_form: Callable[[SetLoop], SetForm] | None = None
 
 
 def compile_loop(statement: syntax.Loop, scope: Scope, compile_body: CompileBody) -> Step:
@@ -39,29 +51,34 @@ def compile_loop(statement: syntax.Loop, scope: Scope, compile_body: CompileBody
     head, next_turn = statement.head, Jump()
     scope = scope.entering(level := Level(statement.label, next_turn))
 
-    def body_after(first: Step | None, inner: Scope, target: str = "item") -> Piece:
-        body = compile_body(statement.body, inner)
-        return Piece(body if first is None else joined([_AT_HEAD, first, body]), (target, next_turn))
+    def for_sets(body: Step) -> SetLoop:
+        return SetLoop(body.for_set, next_turn, level.exit)
 
     match head:
         case syntax.While():
-            test = None if head.condition is None else _jump_when(Expression(head.condition, scope), level.exit, "not ")
-            body = body_after(test, scope)
-            return Step(lambda writer: writer.call_piece(body.turn, level.exit, writer.source.bind(range(sys.maxsize))))
+            tests = [] if head.condition is None else [_AT_HEAD, _jump_when(Expression(head.condition, scope), level.exit, is_true=False)]
+            body = joined([*tests, compile_body(statement.body, scope)])
+            piece = Piece(body, ("item", next_turn))
+            step = Step(lambda writer: writer.call_piece(piece.turn, level.exit, writer.source.bind(range(sys.maxsize))))
+            return step.with_set_form(for_sets(body).until_exit())
         case syntax.OverIntegers():
             bounds = [Expression(sql, scope) for sql in (head.first, head.last, head.step) if sql is not None]
             variable = scope.unit.variable(head.name.parts[-1], INT)
-            body = body_after(None, scope.with_name(variable.name, variable), f"v[{variable.slot}]")
-            return _over_integers(bounds, body, level.exit, is_reverse=head.is_reverse)
+            body = compile_body(statement.body, scope.with_name(variable.name, variable))
+            step = _over_integers(bounds, Piece(body, (f"v[{variable.slot}]", next_turn)), level.exit, is_reverse=head.is_reverse)
+            return step.with_set_form(for_sets(body).over_integers(bounds, Reference(variable, ()), is_reverse=head.is_reverse))
         case syntax.OverRows():
-            parts, assign = _over_rows(head, scope)
+            items = _over_rows(head, scope)
         case syntax.OverCursor():
-            parts, assign, scope = _over_cursor(head, scope)
+            items, scope = _over_cursor(head, scope)
         case syntax.OverArray():
-            parts, assign = _over_array(head, scope)
+            items = _over_array(head, scope)
         case _:
             assert_never(head)
-    return _over_parts(parts, body_after(Step(lambda writer: writer.call(assign, "type_", "item")), scope), level.exit)
+    body = compile_body(statement.body, scope)
+    piece = Piece(joined([_AT_HEAD, Step(lambda writer: writer.call(items.assign, "type_", "item")), body]), ("item", next_turn))
+    step = _over_parts(items.parts, piece, level.exit)
+    return step if items.set_form is None else step.with_set_form(items.set_form(for_sets(body)))
 
 
 def _over_parts(parts: Parts, body: Piece, end: Jump) -> Step:
@@ -98,7 +115,7 @@ def _over_integers(bounds: Sequence[Expression], body: Piece, end: Jump, *, is_r
     return Step(write, len(bounds))
 
 
-def _over_rows(head: syntax.OverRows, scope: Scope) -> tuple[Parts, Target]:
+def _over_rows(head: syntax.OverRows, scope: Scope) -> _Items:
     if scope.find(head.targets[0].parts) is None:
         message = "loop variable of loop over rows must be a record variable or list of scalar variables"
         raise SqlSyntaxError(message, position=head.targets[0].offset + 1)
@@ -115,10 +132,10 @@ def _over_rows(head: syntax.OverRows, scope: Scope) -> tuple[Parts, Target]:
         if is_empty:
             await assign(run, type_, nulls_of(type_))
 
-    return turns, assign
+    return _Items(turns, assign, lambda loop: loop.over_rows(query, list(map(scope.reference, head.targets))))
 
 
-def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Parts, Target, Scope]:
+def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[_Items, Scope]:
     cursor_slot = cursor_variable(head.cursor, scope).slot
     if cursor_variable(head.cursor, scope).cursor is None:
         raise SqlSyntaxError("cursor FOR loop must use a bound cursor variable", position=head.cursor.offset + 1)
@@ -140,10 +157,10 @@ def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Parts, Target, 
                 with trio.CancelScope(shield=True):
                     await cursors.close(name)
 
-    return turns, variable_target(variable), scope.with_name(variable.name, variable)
+    return _Items(turns, variable_target(variable)), scope.with_name(variable.name, variable)
 
 
-def _over_array(head: syntax.OverArray, scope: Scope) -> tuple[Parts, Target]:
+def _over_array(head: syntax.OverArray, scope: Scope) -> _Items:
     array, is_single = Expression(head.array, scope), len(head.targets) == 1 and not is_row_target(head.targets, scope)
     assign = scalar_target(head.targets[0], scope) if is_single else row_target(head.targets, scope)
 
@@ -168,7 +185,9 @@ def _over_array(head: syntax.OverArray, scope: Scope) -> tuple[Parts, Target]:
             items = [make_array(items[at : at + size], lengths, firsts) for at in range(0, len(items), size)]
         yield type_ if head.dimensions else type_.element, items
 
-    return turns, assign
+    if head.dimensions or not is_single:
+        return _Items(turns, assign)
+    return _Items(turns, assign, lambda loop: loop.over_array(array, scope.reference(head.targets[0])))
 
 
 def compile_exit(statement: syntax.Exit, scope: Scope) -> Step:
@@ -177,12 +196,17 @@ def compile_exit(statement: syntax.Exit, scope: Scope) -> Step:
     return _jump_when(Expression(statement.condition, scope), jump) if statement.condition else jumping(jump)
 
 
-def _jump_when(condition: Expression, jump: Jump, negation: str = "") -> Step:
+def _jump_when(condition: Expression, jump: Jump, *, is_true: bool = True) -> Step:
+    """Return the step that jumps if a condition is true, or else if it is not."""
+
     def write(writer: PieceWriter) -> None:
-        with writer.source.block(f"if {negation}{writer.value(condition, BOOL)}"):
+        with writer.source.block(f"if {'' if is_true else 'not '}{writer.value(condition, BOOL)}"):
             writer.jump(jump)
 
-    return Step(write)
+    async def for_set(run: SetRun) -> None:
+        run.jump_if((await run.converted(await run.value(condition), BOOL)).truths() == is_true, jump)
+
+    return Step(write, 1, for_set)
 
 
 def _jump_of(statement: syntax.Exit, scope: Scope) -> Jump:

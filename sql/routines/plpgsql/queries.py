@@ -233,15 +233,15 @@ class DynamicQuery:
 
     def __init__(self, dynamic: syntax.Dynamic, scope: Scope, *, is_cursor: bool) -> None:
         self._is_cursor = is_cursor
-        self._text = Expression(dynamic.text, scope)
-        self._values = [Expression(value, scope) for value in dynamic.values]
+        self.text = Expression(dynamic.text, scope)
+        self.values = [Expression(value, scope) for value in dynamic.values]
 
     async def prepared(self, run: Activation) -> Prepared:
         """Run all statements but the last, and return that."""
-        text = await self._text.value_as(run, TEXT)
+        text = await self.text.value_as(run, TEXT)
         if text is None:
             raise NullNotAllowedError("query string argument of EXECUTE is null")
-        given = {f"${number}": Parameter(*await value.value(run)) for number, value in enumerate(self._values, start=1)}
+        given = {f"${number}": Parameter(*await value.value(run)) for number, value in enumerate(self.values, start=1)}
         line = f'SQL statement "{text}"'
         last = Prepared(None, (), line, ())
         rules = run.frame.execution.session.settings.string_rules

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 import numpy as np
+import numpy.typing as npt
 
 from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.execute.operators.call_values import CallValues, Places
@@ -22,11 +23,13 @@ from dsdb.sql.routines.batches.batch import Batch
 from dsdb.sql.routines.batches.statements import Calls, SetStatement, set_statement
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Jump
-from dsdb.sql.routines.plpgsql.queries import Expression, Query
+from dsdb.sql.routines.plpgsql.queries import DynamicQuery, Expression, Query, dynamic_statements, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Reference, Variable
 from dsdb.sql.routines.plpgsql.variables import place_of
 from dsdb.sql.session.state.attempt import OutOfStepError
-from dsdb.sql.types.sql_type import BOOL, SqlType
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 
 NO_CALLS: Places = np.zeros(0, np.intp)
 
@@ -40,10 +43,12 @@ class SetRun(Activation):
         self.batch, self._order = batch, order
         self.active: Places = np.arange(len(order))
         self.jumped = defaultdict[Jump, list[Places]](list)
-        """The calls that wait for the end of a block."""
+        """The calls that wait for the end of a block, a loop or a turn."""
         self.returned: list[tuple[Places, Sequence[CallValues]]] = []
         self._known: dict[int, Places] = {}
         """For a variable that not all calls may read, by its slot: those that may."""
+        self._counted = defaultdict[int, int](int)
+        """The bytes that count for each variable, by its slot."""
 
     @property
     def calls(self) -> Calls:
@@ -54,6 +59,11 @@ class SetRun(Activation):
         """Let the active calls wait for the end of a block."""
         self.jumped[jump].append(self.active)
         self.active = NO_CALLS
+
+    def jump_if(self, truths: npt.NDArray[np.bool_], jump: Jump) -> None:
+        """Do the same for some of them."""
+        self.jumped[jump].append(self.active[truths])
+        self.active = self.active[~truths]
 
     def rejoin(self, waiting: Sequence[Places]) -> None:
         """Make some calls active again."""
@@ -82,13 +92,19 @@ class SetRun(Activation):
 
     def store(self, slot: int, values: CallValues) -> None:
         """Set a variable.  If it gets another type, the other calls can no longer read it."""
-        self.batch.count_memory([values])
+        self._count_memory(slot, values)
         if values.type != self.types[slot]:
             self.types[slot], self.values[slot] = values.type, CallValues.same(values.type, None, len(self._order))
             self._known[slot] = NO_CALLS
         if slot in self._known:
             self._known[slot] = np.union1d(self._known[slot], self.active)
         self.values[slot] = self.values[slot].replaced(self.active, values)
+
+    def _count_memory(self, slot: int, values: CallValues) -> None:
+        """Count the new values of a variable.  If all calls get them, the earlier ones no longer count."""
+        size, earlier = values.size_bytes(), self._counted.pop(slot, 0) if values.count == len(self._order) else 0
+        self._counted[slot] += size
+        self.batch.count_bytes(size - earlier)
 
     async def assign(self, reference: Reference, values: CallValues) -> None:
         """Convert values, and store them in a variable or one of its fields."""
@@ -111,6 +127,15 @@ class SetRun(Activation):
         fields = [*fields[:at], fields[at].replaced(self.active, values), *fields[at + 1 :]]
         self.values[variable.slot] = CallValues.of_fields(row_type, fields, old.count)
 
+    async def assign_rows(self, targets: Sequence[Reference], rows: CallValues) -> None:
+        """Store rows in one variable that is a row, or their fields in a list of others."""
+        is_whole = targets[0].variable.is_row and not targets[0].fields
+        columns = [rows] if is_whole else rows.fields_or_nulls()
+        if len(columns) != len(targets):
+            raise OutOfStepError("finds another number of columns than it needs")
+        for target, values in zip(targets, columns):
+            await self.assign(target, values)
+
     async def converted(self, values: CallValues, target: SqlType) -> CallValues:
         """Convert values for an assignment."""
         if values.type == target:
@@ -127,10 +152,31 @@ class SetRun(Activation):
 
     # ---- SQL ----
 
-    async def statement(self, query: Query) -> SetStatement:
-        """Plan a piece of SQL with the values of the active calls."""
-        statement = await query.statement(self)
+    async def statement(self, query: Query | DynamicQuery) -> SetStatement:
+        """Plan a piece of SQL with the values of the active calls.  It is the context of notices until the caller resets `sql`."""
+        if isinstance(query, DynamicQuery):
+            return await self._dynamic_statement(query)
+        statement, self.sql = await query.statement(self), query.line
         return await set_statement(self.calls, statement, list(map(self.read, query.references)))
+
+    async def _dynamic_statement(self, query: DynamicQuery) -> SetStatement:
+        [text, *others] = set((await self.converted(await self.value(query.text), TEXT)).items())
+        if others or text is None:
+            raise OutOfStepError("has different texts")
+        given = {f"${number}": await self.value(each) for number, each in enumerate(query.values, start=1)}
+        statements = await dynamic_statements(text, self.frame.execution.session.settings.string_rules, is_cursor=False)
+        names = [name for statement in statements for name, *_ in statement.variables]
+        if len(statements) != 1 or not given.keys() >= set(names):
+            raise OutOfStepError("is not one statement with its parameters")
+        self.sql = f'SQL statement "{text}"'
+        return await set_statement(self.calls, statements[0], [given[name] for name in names])
+
+    async def rows(self, query: Query | DynamicQuery, wanted: int) -> tuple[SqlType, list[Sequence[Row]]]:
+        """Run a query.  Return the type of its rows, and those of each call: all, or at least as many as are wanted."""
+        if (planned := await self.statement(query)).is_write:
+            raise OutOfStepError("uses the result of a write")
+        found, self.sql = await planned.rows(wanted), None
+        return row_type_of_result(Result("", planned.columns)), found
 
     async def value(self, expression: Expression) -> CallValues:
         """Evaluate an expression."""
@@ -141,7 +187,7 @@ class SetRun(Activation):
         statement = await self.statement(expression)
         if len(statement.columns) != 1:
             raise OutOfStepError("has an expression with several columns")
-        type_, self.sql = statement.columns[0].exposed_type.base, expression.line
+        type_ = statement.columns[0].exposed_type.base
         if statement.is_expression:
             values = (await statement.value()).as_type(type_)
         elif max(map(len, found := await statement.rows(2))) > 1:

@@ -36,6 +36,12 @@ class ChannelPlan:
 
 async def notify(execution: Execution, name: str | None, payload: str | None) -> str:
     """Run pg_notify."""
+    execution.txn.defer(notification_of(execution, name, payload))
+    return ""
+
+
+def notification_of(execution: Execution, name: str | None, payload: str | None) -> Notification:
+    """Check the arguments of pg_notify.  Raises InvalidParameterError."""
     if not name:
         raise InvalidParameterError("channel name cannot be empty")
     if len(name.encode()) > CHANNEL_BYTES_MAX:
@@ -46,8 +52,7 @@ async def notify(execution: Execution, name: str | None, payload: str | None) ->
             detail=f"A payload has at most {PAYLOAD_BYTES_MAX} bytes.",
             hint="Put the data into a table, and send the key of its row.",
         )
-    execution.txn.defer(Notification(_channel(execution, name), payload or "", execution.session.pid))
-    return ""
+    return Notification(_channel(execution, name), payload or "", execution.session.pid)
 
 
 def queue_usage(execution: Execution) -> float:

@@ -8,9 +8,10 @@ Invariants:
 Not here: the state of a single statement, nested or not (`dsdb.sql.session.context.execution`).
 """
 
+import sys
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 
 import msgspec
@@ -101,6 +102,8 @@ class Nesting(msgspec.Struct, eq=False):
     """While calls run in lockstep: makes the reads of their statements."""
     steps_max: int = 0
     """Meanwhile, the limit of `steps`.  Turns of loops and other work lower it."""
+    computing_depth: int = sys.maxsize
+    """From this `depth` on, any statement or notice raises OutOfStepError.  See `only_computing`."""
     has_left_catalog: bool = False
     """Whether the statement has released the catalogue, after checking that the lease covers its read timestamp."""
     has_newer_reads: bool = False
@@ -116,9 +119,18 @@ class Nesting(msgspec.Struct, eq=False):
     """By the names of the routines."""
 
     def check_alone(self) -> None:
-        """Raise OutOfStepError if calls run in lockstep."""
-        if self.reader is not None:
+        """Raise OutOfStepError if calls run in lockstep, or may only compute."""
+        if self.reader is not None or self.depth >= self.computing_depth:
             raise OutOfStepError
+
+    @contextmanager
+    def only_computing(self) -> Iterator[None]:
+        """Let the calls that begin meanwhile only compute, because they run out of their turn."""
+        earlier, self.computing_depth = self.computing_depth, min(self.computing_depth, self.depth + 1)
+        try:
+            yield
+        finally:
+            self.computing_depth = earlier
 
     def begin_transaction(self) -> None:
         """Forget what the statements of an ended transaction have done."""

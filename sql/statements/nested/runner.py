@@ -234,6 +234,8 @@ class NestedFrame(Frame, kw_only=True):
         """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
         caller, nesting, planner = self.execution, self.nesting, self.planner
         session, root, attempt = caller.session, caller.root, caller.attempt
+        if nesting.depth >= nesting.computing_depth:
+            raise OutOfStepError
         if (store_rows := self.store_rows) is not None:
             await store_rows()
         attempt.work += STATEMENT_WORK

@@ -77,6 +77,86 @@ def test_a_log_costs_a_few_nested_statements(db: Connection, statement: str, log
     assert one(db, "SELECT count(changed) FROM t WHERE changed = qty") == (ROWS // 2 if statement == UPDATE else 0,)
 
 
+@pytest.mark.parametrize(
+    ("body", "logged"),
+    [
+        ("FOR i IN 1..NEW.id % 3 LOOP INSERT INTO log (id) VALUES (NEW.id * 10 + i); END LOOP", [11, 21, 22, 41, 51, 52]),
+        ("FOREACH n IN ARRAY ARRAY[7, NEW.id, 0] LOOP EXIT WHEN n < 3; INSERT INTO log (id) VALUES (n); END LOOP", [7, 7, 7, 3, 7, 4]),
+        ("FOR n IN SELECT id FROM totals WHERE id >= NEW.id ORDER BY 1 LOOP INSERT INTO log (id) VALUES (n); END LOOP", [1, 2, 2]),
+        ("n := NEW.kind; WHILE n > 0 LOOP INSERT INTO log (id) VALUES (n); n := n - 1; END LOOP", [1, 2, 1, 1, 2, 1]),
+        ("EXECUTE format('INSERT INTO %I (id) VALUES ($1)', 'log') USING NEW.id", [1, 2, 3, 4, 5, 6]),
+    ],
+)
+def test_loops_and_execute_run_for_a_batch(db: Connection, body: str, logged: list[int]) -> None:
+    add_trigger(db, "AFTER UPDATE", f"DECLARE n int; BEGIN {body}; END")
+    assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
+    assert [id_ for (id_,) in db.execute("SELECT id FROM log ORDER BY number LIMIT 6").fetchall()] == logged
+
+
+def test_notifications_of_a_batch_keep_their_order(db: Connection) -> None:
+    add_trigger(db, "AFTER UPDATE", "PERFORM pg_notify('changes', 'a' || NEW.id); PERFORM pg_notify('changes', 'b' || NEW.id)")
+    with db.clone() as listener:
+        listener.execute("LISTEN changes")
+        assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
+        heard = [each.payload for each in listener.notifies(timeout=30, stop_after=2 * ROWS)]
+    assert heard == [f"{letter}{number}" for number in range(1, ROWS + 1) for letter in "ab"]
+
+
+@pytest.mark.parametrize(
+    ("body", "line"),
+    [
+        ("NULL", f"Routine f: {ROWS} calls in 1 batch"),
+        (
+            "INSERT INTO log (id) VALUES (0)",
+            'Routine f: one call at a time, because it writes to "totals", whose trigger does more than to compute its row',
+        ),
+    ],
+)
+def test_a_batch_writes_to_a_table_whose_trigger_only_computes(db: Connection, body: str, line: str) -> None:
+    db.execute(f"CREATE FUNCTION bump() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN NEW.n := NEW.n + 1000; {body}; RETURN NEW; END$$")
+    db.execute("CREATE TRIGGER bump BEFORE UPDATE ON totals FOR EACH ROW EXECUTE FUNCTION bump()")
+    add_trigger(db, "AFTER UPDATE", f"UPDATE totals SET n = n + 1 WHERE id = NEW.kind; {LOGGING}")
+    assert line in routine_lines(db, UPDATE)
+    assert one(db, "SELECT sum(n) FROM totals") == (1001 * ROWS,)
+    assert one(db, "SELECT min(number) FROM log WHERE id = 2") == (2 if body == "NULL" else 4,)
+
+
+@pytest.mark.parametrize(("body", "logged"), [("NULL", 0), (LOGGING, 4)])
+def test_executemany_fires_a_before_trigger_once_for_each_run(db: Connection, body: str, logged: int) -> None:
+    body = f"BEGIN IF NEW.id = 2 THEN RETURN NULL; END IF; NEW.changed := OLD.qty; {body}; RETURN NEW; END"
+    db.execute(f"CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $${body}$$")
+    db.execute("CREATE TRIGGER f BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION f()")
+    cursor = db.cursor()
+    cursor.executemany("UPDATE t SET qty = qty + ? WHERE id = ?", [(10, 1), (10, 2), (10, 3), (10, 1), (5, 1)])
+    assert cursor.rowcount == 4
+    assert db.execute("SELECT qty, changed FROM t WHERE id < 4 ORDER BY id").fetchall() == [(26, 21), (2, None), (13, 3)]
+    assert one(db, "SELECT count(*), coalesce(max(number), 0) FROM log") == (logged, logged)
+
+
+def test_the_triggers_of_partitions_run_in_batches(db: Connection) -> None:
+    db.execute("DROP TABLE t; CREATE TABLE t (id int, qty int, changed int) PARTITION BY HASH (id)")
+    for number in range(2):
+        db.execute(f"CREATE TABLE t{number} PARTITION OF t FOR VALUES WITH (MODULUS 2, REMAINDER {number})")
+    add_trigger(db, "BEFORE INSERT", "NEW.changed := NEW.id", "touch")
+    add_trigger(db, "AFTER INSERT", LOGGING)
+    lines = routine_lines(db, f"INSERT INTO t SELECT generate_series(1, {ROWS})")
+    assert sorted(lines) == [f"Routine f: {ROWS} calls in 1 batch", f"Routine touch: {ROWS} calls in 2 batches"]
+    assert one(db, "SELECT count(*), (SELECT count(*) FROM log WHERE id = number) FROM t WHERE changed = id") == (ROWS, ROWS)
+
+
+def test_deferred_triggers_run_in_batches_as_the_role_of_their_write(db: Connection) -> None:
+    (schema,) = one(db, "SHOW search_path")
+    body = "BEGIN INSERT INTO log (id, body) VALUES (NEW.id, to_jsonb(current_user::text)); RETURN NULL; END"
+    db.execute(f"CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $${body}$$; CREATE ROLE {schema} SUPERUSER")
+    db.execute("CREATE CONSTRAINT TRIGGER f AFTER UPDATE ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION f()")
+    with db.clone() as own, mock.patch.object(NestedFrame, "_run", autospec=True, side_effect=NestedFrame._run) as nested:
+        own.execute(f"SET search_path = {schema}; SET postgres_version = 18")
+        own.execute(f"BEGIN; SET ROLE {schema}; {UPDATE} WHERE id <= 100; RESET ROLE; {UPDATE} WHERE id > 100; COMMIT")
+    db.execute(f"DROP ROLE {schema}")
+    assert nested.call_count <= 2
+    assert db.execute("SELECT body #>> '{}', count(*) FROM log GROUP BY 1 ORDER BY 2").fetchall() == [(schema, 100), ("root", ROWS - 100)]
+
+
 def test_explain_says_how_routines_ran(db: Connection) -> None:
     add_trigger(db, "AFTER UPDATE", LOGGING)
     assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
@@ -90,7 +170,9 @@ def test_explain_says_how_routines_ran(db: Connection) -> None:
     [
         ("BEFORE", "SELECT max(qty) INTO NEW.changed FROM t", 'uses "t", which the calling statement is writing'),
         ("AFTER", "INSERT INTO log (id) VALUES ((SELECT count(*) FROM log)); PERFORM FROM log", 'reads "log", which other calls write'),
-        ("AFTER", "EXECUTE 'SELECT 1'", "is no plain write"),
+        ("AFTER", "EXECUTE 'SELECT ' || NEW.id", "has different texts"),
+        ("AFTER", "FOR i IN 1..NEW.id LOOP NULL; END LOOP", "has too many turns"),
+        ("AFTER", "LOOP NEW.id := NEW.id - 1; EXIT WHEN NEW.id < 0; END LOOP", "has too many turns"),
     ],
 )
 def test_explain_says_why_calls_ran_alone(db: Connection, when: str, body: str, reason: str) -> None:
