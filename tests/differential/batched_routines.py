@@ -6,15 +6,19 @@ Each case has generated routines, also such that must not be batched, and some s
 `batch_routines` on and off, and in PostgreSQL.  Results, messages, errors, all tables and the sequences must be equal.
 Every other case runs on a node with `small_sizes`, so that its few rows go by columns, and in several batches.  In every third
 the table has partitions.
+
+The first statement of a case also runs while another writer commits.  The outcome must be that of one of their two orders.  Under READ
+COMMITTED, which promises less, the other writer leaves the values as they are.  The numbers of sequences may then have gaps.
 """
 
 import itertools
 import re
 import sys
+import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from random import Random
 from typing import NamedTuple
 
@@ -74,6 +78,13 @@ REFILL = f"""
     SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1), setval('tickets', 1)"""
 _OF_ROW = {"id": "coalesce(NEW.id, OLD.id)", "qty": "NEW.qty", "parent": "coalesce(NEW.parent, OLD.parent)", "note": "OLD.note"}
 _OF_ARGUMENTS = {"id": "a", "qty": "(a * 3 % 7)", "parent": "(a / 6)", "note": "b"}
+OTHER_WRITES = (
+    "UPDATE parents SET total = total + {0} WHERE id IN (1, 4)",
+    "UPDATE parents SET total = total + {0} WHERE id = 2; UPDATE versioned SET total = total + {0} WHERE id > 2",
+    "UPDATE items SET qty = qty + {0} WHERE id = 22; UPDATE versioned SET total = total + {0}",
+)
+"""Each adds a number."""
+_ALONE = nullcontext()
 _LAST = "the last notification"
 _DECLARED = "DECLARE n int := 2; s text; d numeric; r record; p parents%ROWTYPE;"
 
@@ -287,7 +298,7 @@ def draw_statement(chance: Random) -> Statement:
     )
 
 
-def outcome(connection: psycopg.Connection, statement: Statement) -> dict[str, object]:
+def outcome(connection: psycopg.Connection, statement: Statement, around: AbstractContextManager[object] = _ALONE) -> dict[str, object]:
     """Run a statement on new rows, and return all that a client can see of it."""
     connection.execute(REFILL.encode())
     seen: dict[str, object] = {"notices": (notices := list[str | None]())}
@@ -295,7 +306,7 @@ def outcome(connection: psycopg.Connection, statement: Statement) -> dict[str, o
     connection.add_notice_handler(note := lambda notice: notices.append(notice.message_primary))
     connection.add_notify_handler(hear := lambda notification: heard.append(notification.payload))
     try:
-        with connection.cursor() as cursor:
+        with around, connection.cursor() as cursor:
             if statement.copied:
                 with cursor.copy(statement.text.encode()) as copy:
                     copy.write(statement.copied)
@@ -314,6 +325,57 @@ def outcome(connection: psycopg.Connection, statement: Statement) -> dict[str, o
     connection.remove_notify_handler(hear)
     seen["notifications"] = heard
     return seen | {name: sorted(connection.execute(f"SELECT t::text FROM {name} t".encode()).fetchall()) for name in NAMES}
+
+
+@contextmanager
+def _committing(other: psycopg.Connection, write: str, when: str | float, failures: list[str]) -> Iterator[None]:
+    """Commit a write "before" or "after" a statement, or so many seconds after that has begun."""
+
+    def commit() -> None:
+        try:
+            other.execute("COMMIT")
+        except psycopg.errors.TransactionRollback as error:
+            failures.append(str(error))
+
+    other.execute(f"BEGIN; {write}".encode() if when != "after" else b"BEGIN")
+    timer = threading.Timer(0 if isinstance(when, str) else when, commit)
+    if when != "after":
+        timer.start()
+    if when == "before":
+        timer.join()
+    try:
+        yield
+    finally:
+        if when == "after":
+            other.execute(f"{write}; COMMIT".encode())
+        else:
+            timer.join()
+
+
+def _without_numbers(seen: dict[str, object]) -> dict[str, object]:
+    """Replace the numbers of sequences by their order."""
+    kept = {key: value for key, value in seen.items() if key != "next number"}
+    for name in ("log", "twin", "parted"):
+        rows = [text[1:].split(",", 1) for (text,) in seen[name]]
+        kept[name] = [rest for _, rest in sorted(rows, key=lambda row: int(row[0]))]
+    return kept
+
+
+def _beside_writer(ours: psycopg.Connection, statement: Statement, chance: Random, level: str) -> str | None:
+    """Run a statement in batches while another writer commits, and describe an outcome that neither of their orders has."""
+    write, failures = chance.choice(OTHER_WRITES).format(7 if level == "serializable" else 0), list[str]()
+    with psycopg.connect(ours.info.dsn, autocommit=True) as other:
+        other.execute(f"SET session_replication_role = replica; SET default_transaction_isolation = '{level}'".encode())
+        ours.execute("SET batch_routines = on")
+        found = _without_numbers(outcome(ours, statement, _committing(other, write, chance.choice((0.001, 0.005, 0.03)), failures)))
+        if failures or found.get("error") in (("40001", ""), ("40P01", "")):
+            return None
+        ours.execute("SET batch_routines = off")
+        orders = [_without_numbers(outcome(ours, statement, _committing(other, write, when, failures))) for when in ("before", "after")]
+    if found in orders:
+        return None
+    key = next(key for key in ("error", *found) if found.get(key) != orders[0].get(key))
+    return f"{key} beside {write} ({level}): {first_difference(found.get(key), orders[0].get(key))} as after it"
 
 
 def differences(postgres: str, seeds: Iterator[int], counts: Counter[str]) -> Iterator[str]:
@@ -346,11 +408,19 @@ def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, count
     routines = draw_routines(chance)
     for connection in (theirs, ours):
         connection.execute("; ".join(routines).encode())
-    ours.execute(f"SET default_transaction_isolation = '{chance.choice(('serializable', 'read committed'))}'".encode())
+    level = chance.choice(("serializable", "read committed"))
+    ours.execute(f"SET default_transaction_isolation = '{level}'".encode())
     # SQL leaves open whether a serial column gets its number before or after a function in the same row takes one.
     texts = " ".join(routines)
     has_open_order = re.search("INSERT|note_it|nextval|versioned", " ".join(routines[:2])) and re.search("INSERT[^;]*helper_", texts)
-    for statement in [draw_statement(chance) for _ in range(4)]:
+    # Nor does it fix the order in which an UPDATE of several rows fires their triggers.
+    has_open_order = has_open_order or re.search("UPDATE versioned[^;]*WHERE id <=", texts)
+    statements, created = [draw_statement(chance) for _ in range(4)], [each for each in routines if not each.startswith("DROP")]
+    if statements[0].is_ordered and not re.search("nextval|RETURNING id", texts):
+        counts["beside a writer"] += 1
+        if difference := _beside_writer(ours, statements[0], chance, level):
+            yield "\n    ".join([f"seed {seed}: {statements[0].text}", *created, difference])
+    for statement in statements:
         theirs.execute("TRUNCATE items, parents, linked")
         found = {"PostgreSQL": outcome(theirs, statement)} if statement.is_ordered and not has_open_order else {}
         for mode in ("off", "on"):
@@ -365,7 +435,7 @@ def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, count
             counts["with batches"] += " calls in " in str(plan)
         for (one, first), (other, second) in itertools.pairwise(found.items()):
             if (key := next((key for key in ("error", *first) if first.get(key) != second.get(key)), None)) is not None:
-                lines = [f"seed {seed}: {key} of {statement.text}", *[each for each in routines if not each.startswith("DROP")]]
+                lines = [f"seed {seed}: {key} of {statement.text}", *created]
                 yield "\n    ".join([*lines, f"{other} {first_difference(second.get(key), first.get(key))} as in {one}"])
 
 

@@ -20,3 +20,4 @@ def test_batches_equal_single_calls_and_postgresql() -> None:
     assert not found, "\n".join(found)
     assert counts["with batches"] > 15
     assert counts["with errors"] > 5
+    assert counts["beside a writer"] > 5
