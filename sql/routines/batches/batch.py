@@ -250,14 +250,14 @@ class Batch:
                 raise OutOfStepError(f'reads "{writes[0].write.table.name}", which other calls write')
 
     async def make_effects(self) -> None:
-        """Make the writes, and send the notifications and notices.  Raises one of `FAILURES`, after it has undone the writes."""
-        if self._writes:
+        """Make the writes and notifications, and send the notices.  Raises one of `FAILURES`, and then leaves none of them."""
+        if self._writes or self._notifications:
             async with subtransaction(self._execution, self._nesting, None, undone_by=FAILURES):
                 for writes in self._writes.values():
                     await self._write(writes)
                 await self._check_queries()
-        for _, notification in sorted(self._notifications, key=itemgetter(0)):
-            self._execution.txn.defer(notification)
+                for _, notification in sorted(self._notifications, key=itemgetter(0)):
+                    self._execution.root.whole_txn.defer(notification)
         for _, frame, notice in sorted(self._notices, key=itemgetter(0)):
             frame.notice(notice)
 
