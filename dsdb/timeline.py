@@ -272,15 +272,19 @@ def statement_progress() -> StageProgress:
     return timeline.progress
 
 
-@contextmanager
-def spending(purpose: Purpose) -> Iterator[None]:
+class spending:
     """Count the time in the context for a purpose of the task's statement, if it has one."""
-    timeline = TIMELINE.get()
-    timeline.marks.append((timeline.now(), purpose, BEGINS))
-    try:
-        yield
-    finally:
-        timeline.marks.append((timeline.now(), purpose, ENDS))
+
+    __slots__ = ("_purpose", "_timeline")
+
+    def __init__(self, purpose: Purpose) -> None:
+        self._purpose, self._timeline = purpose, TIMELINE.get()
+
+    def __enter__(self) -> None:
+        self._timeline.marks.append((self._timeline.now(), self._purpose, BEGINS))
+
+    def __exit__(self, *_: object) -> None:
+        self._timeline.marks.append((self._timeline.now(), self._purpose, ENDS))
 
 
 @contextmanager

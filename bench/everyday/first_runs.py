@@ -31,8 +31,8 @@ from dsdb.cli.processes import LAUNCHER, ProcessCluster
 
 SHOP_SCALE = 0.02
 WARM_UP_RUNS = 5
-REST_S = 4
-"""After the load, a node folds rows and imports modules."""
+REST_S = 10
+"""After the load, a node folds rows, and statements store their locks on the changed tables."""
 CATALOGUE = {
     "tables": """
         SELECT c.relname, c.relkind FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace

@@ -5,8 +5,8 @@ A statement sets its session's formats while it is bound.  The binder passes the
 Not here: the calls that the binder makes of casts (`dsdb.sql.bind.scalars.session_formats`).
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from functools import lru_cache, partial
 from typing import Any
@@ -15,6 +15,7 @@ from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.functions.times.time_zones import ZONE_CASTS, cast_items
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.types.sql_type import CASTS, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, FORMAT_SETTINGS, Formats
 from dsdb.sql.types.text_format import text_reader, text_writer
@@ -38,14 +39,9 @@ def formats_of(settings: Mapping[str, str]) -> Formats:
     return DEFAULT_FORMATS if found == DEFAULT_FORMATS else found
 
 
-@contextmanager
-def in_formats(formats: Formats) -> Iterator[None]:
+def in_formats(formats: Formats) -> ContextValues:
     """Work with a session's formats."""
-    token = enter_formats(formats)
-    try:
-        yield
-    finally:
-        leave_formats(token)
+    return ContextValues((_formats, formats))
 
 
 def in_iso_style() -> AbstractContextManager[None]:

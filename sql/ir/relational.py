@@ -17,7 +17,6 @@ Not here: visiting and replacing in whole trees (`rewriting`), and printing them
 import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
 from typing import NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
 import msgspec
@@ -25,6 +24,7 @@ import msgspec
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, constant, sorted_values, split_type, with_sorted_values
 from dsdb.sql.ports.transactions import LockStrength, RowWait
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum

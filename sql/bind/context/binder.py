@@ -4,8 +4,7 @@ Invariants:
 - One StatementBinder binds one statement.  The first context that needs a parameter's type decides it.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from functools import partial
 from typing import TypeAlias
@@ -52,6 +51,7 @@ from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.type_names import type_from
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.array_format import text_of_items
@@ -265,11 +265,9 @@ class StatementBinder:
         """Bind the stored text of a domain's constraint, in which the value is the column TESTED of a type."""
         return self.bind_condition(stored_tree(text, Use.CHECK, None, self.names), value_scope(value), Use.CHECK.value)
 
-    @contextmanager
-    def formats(self) -> Iterator[None]:
+    def formats(self) -> ContextValues:
         """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`, with the database's locale and domains."""
-        with in_formats(self._fixed_formats or self.session.settings.formats), in_locale(self.database.locale), checking_domains(self):
-            yield
+        return in_formats(self._fixed_formats or self.session.settings.formats) | in_locale(self.database.locale) | checking_domains(self)
 
     def computed(self, bound: Scalar) -> Scalar:
         """Compile the calls of users' functions in an expression to synchronous ones.  Raises FeatureNotSupportedError."""

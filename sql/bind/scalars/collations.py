@@ -9,12 +9,12 @@ The collation is part of a node's type, and casts between texts keep it.  It is 
 Not here: the clause COLLATE (`special_syntax`); the order of the default collation (`database_order`).
 """
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from contextvars import ContextVar
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.scalars import Call, Scalar
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.types.collation import C_COLLATION, DEFAULT_NAME, INDETERMINATE, Collation, Locale, merged, named
 from dsdb.sql.types.sql_type import SqlType
 
@@ -28,14 +28,9 @@ class CollationMismatchError(SqlError):
     sqlstate = "42P21"
 
 
-@contextmanager
-def in_locale(locale: Locale | None) -> Iterator[None]:
+def in_locale(locale: Locale | None) -> ContextValues:
     """Bind with the locale of a database."""
-    token = _locale.set(locale)
-    try:
-        yield
-    finally:
-        _locale.reset(token)
+    return ContextValues((_locale, locale))
 
 
 def collation_of_type(type_: SqlType) -> Collation | None:

@@ -13,7 +13,6 @@ Not here: the values that a write stores, which `writes.target_table.RowConstrai
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Protocol
 
@@ -44,6 +43,7 @@ from dsdb.sql.ir.scalars import (
     negated,
     null_test,
 )
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 
@@ -65,14 +65,9 @@ _binder: ContextVar[DomainBinder | None] = ContextVar("binder of domains", defau
 _checking: ContextVar[tuple[int, ...]] = ContextVar("domains whose constraints are being bound", default=())
 
 
-@contextmanager
-def checking_domains(binder: DomainBinder | None) -> Iterator[None]:
+def checking_domains(binder: DomainBinder | None) -> ContextValues:
     """Make conversions to domains check their constraints; with None, make them check nothing."""
-    token = _binder.set(binder)
-    try:
-        yield
-    finally:
-        _binder.reset(token)
+    return ContextValues((_binder, binder))
 
 
 def checked(node: Scalar, type_: SqlType) -> Scalar:
