@@ -14,7 +14,7 @@ import linecache
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeAlias
+from typing import Any, Generic, TypeAlias, TypeVar
 
 LINES_MAX = 120
 """A longer function is continued in others.  Python compiles this many lines in some milliseconds, and holds the GIL meanwhile."""
@@ -24,6 +24,11 @@ UNROLLED_MAX = 10
 """A function handles more items than this in a loop, because compiling an expression for each would take milliseconds."""
 TEXTS_MAX = 4_096
 """Compiled texts in the cache.  The oldest is evicted."""
+UNCOMPILED_CALLS = 2
+"""Calls of a `LateFunction` before it is compiled.  Many plans run only once."""
+
+A = TypeVar("A")
+R = TypeVar("R")
 
 _makers: dict[str, Callable[..., Any]] = {}
 """For each text, the function that takes the bound values and returns the closure."""
@@ -109,6 +114,26 @@ class Source:
             recorded.append(text)
         key = f"def make({', '.join(self._names)}):\n{text}"
         return (_makers.get(key) or _compile(key, self._name))(*self._values)
+
+
+class LateFunction(Generic[A, R]):
+    """A function that is written and compiled only if it is called often.  general: gives the same results more slowly."""
+
+    __slots__ = ("_calls", "_compile", "_general", "compiled")
+
+    def __init__(self, general: Callable[[A], R], compile_: Callable[[], Callable[[A], R]]) -> None:
+        self._general, self._compile, self._calls = general, compile_, 0
+        self.compiled: Callable[[A], R] | None = None
+        """Generated code saves a call with `(late.compiled or late)(argument)`."""
+
+    def __call__(self, argument: A) -> R:
+        """Call the one or the other."""
+        if self.compiled is None:
+            self._calls += 1
+            if self._calls <= UNCOMPILED_CALLS:
+                return self._general(argument)
+            self.compiled = self._compile()
+        return self.compiled(argument)
 
 
 def _compile(key: str, name: str) -> Callable[..., Any]:

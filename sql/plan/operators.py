@@ -18,7 +18,8 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 
 import enum
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, Protocol
+from functools import cache
+from typing import Any, NamedTuple, Protocol, get_args
 
 import msgspec
 
@@ -84,16 +85,26 @@ class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False, dict=True):
     def parts(self) -> "Sequence[Operator | Subplan]":
         """The operators and subplans directly below it."""
         parts: list[Operator | Subplan] = []
-        waiting = list(filter(None, reversed(msgspec.structs.astuple(self))))
+        waiting = [getattr(self, name) for name in _fields_with_parts(type(self))]
         while waiting:
             part = waiting.pop()
-            if type(part) is tuple or isinstance(part, SortKey):
-                waiting += () if part is self.columns else reversed(part)
+            if isinstance(part, Operator):
+                parts.append(part)
             elif isinstance(part, Scalar):
                 parts += subplans_in(part) if part.operands or isinstance(part, PlannedQuery) else ()
-            elif isinstance(part, Operator):
-                parts.append(part)
+            elif type(part) is tuple or isinstance(part, SortKey):
+                waiting += reversed(part)
         return parts
+
+
+@cache
+def _fields_with_parts(class_: type[Operator]) -> list[str]:
+    """Return the names of the fields that may hold operators or scalars, the last one first."""
+
+    def may_hold(type_: object) -> bool:
+        return issubclass(type_, Operator | Scalar | SortKey) if isinstance(type_, type) else any(map(may_hold, get_args(type_)))
+
+    return [field.name for field in reversed(msgspec.structs.fields(class_)) if may_hold(field.type)]
 
 
 class Arguments(NamedTuple):

@@ -75,6 +75,11 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
         return {column.column_id: column for column in self.columns}
 
     @cached_property
+    def width_bytes_max(self) -> float:
+        """The average size of the widest column's values."""
+        return max([column.width_bytes for column in self.columns], default=0.0)
+
+    @cached_property
     def sample_rows(self) -> pa.Table | None:
         """A sample of the rows, with columns named by `field_name`; None if the sample is not loaded."""
         return deserialize_table(self.sample).combine_chunks() if self.sample else None
@@ -142,6 +147,11 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
     @cached_property
     def estimates(self) -> dict[Any, tuple[Any, Any]]:
         """Cache of the planner's estimates from these statistics (`dsdb.sql.plan.estimates.estimate`)."""
+        return {}
+
+    @cached_property
+    def distributions(self) -> dict[tuple[int, SqlType], Any]:
+        """Cache of the distributions of columns, by their ids and types (`dsdb.sql.plan.estimates.selectivity`)."""
         return {}
 
     @cached_property

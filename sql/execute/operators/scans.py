@@ -47,7 +47,7 @@ from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.storage.batch_sizes import fitting_rows
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.python_source import Source
+from dsdb.storage.python_source import LateFunction, Source
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 with deferrable_imports():
@@ -116,8 +116,10 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
 
 def _located(reader: ScanReader, own: str, source: Source) -> str:
     """Return the expression of a scan's keys or spans."""
-    at_once = f" if run.meter.is_heavy else {source.bind(reader.find, 'find')}(run.values)" if reader.finds_at_once else ""
-    return f"await {own}.located(run){at_once}"
+    if not reader.finds_at_once:
+        return f"await {own}.located(run)"
+    find = source.bind(reader.find, "find")
+    return f"await {own}.located(run) if run.meter.is_heavy else ({find}.compiled or {find})(run.values)"
 
 
 def _write_keys(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
@@ -204,6 +206,9 @@ class ScanReader:
         has_several = not (access.is_point or access.has_one_span)
         self._is_merged = has_several and scan.is_ordered and bool(scan.merged or self._entries.buckets)
         self._is_reversed = has_several and scan.is_backwards and not self._is_merged
+        # Only the compiled function tests the value of an outer row.
+        self.find = LateFunction(access.finder() if access.residual and access.is_correlated else access.find, access.finder)
+        """Returns the keys or spans for some parameters."""
         self.finds_at_once = not (access.has_array or access.skipped is not None or self._is_merged or self._is_reversed)
         """Whether `find` does all that `located` does for a light run."""
         self._neighbours = Neighbours(self.fitting, count_read) if scan.first_rows and _finds_neighbours(scan) else None
@@ -237,11 +242,6 @@ class ScanReader:
             self.rows_max = fitting_rows(len(stored), size, self._expected_rows_max)
         run.meter.spend(size // BYTES_OF_ROW)
         run.meter.is_heavy = run.meter.is_heavy or max(map(len, stored)) > BYTES_MAX
-
-    @cached_property
-    def find(self) -> Callable[[Sequence[Datum]], Sequence[Any]]:
-        """Returns the keys or spans for some parameters."""
-        return self.scan.access.finder()
 
     @cached_property
     def row_keys(self) -> Callable[[Iterable[bytes], Sequence[Datum]], list[bytes]]:

@@ -124,6 +124,8 @@ class ConstraintReader:
         self.table, self.columns = table, columns
         self._known: dict[int, Conjunct] = {}
         """By the ids of the conditions."""
+        self.derived: dict[tuple[object, ...], Any] = {}
+        """Cache of accesses and paths, which the plans for several orders share.  Keys have the ids of conditions."""
 
     def read(self, condition: Scalar) -> Conjunct:
         """Return a bound condition with the constraint that it implies."""

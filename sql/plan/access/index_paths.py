@@ -124,12 +124,15 @@ def index_paths(
     named = set(map(positions.get, column_names([*conjuncts, *order])))
     undecided = named if residual is None else set(map(positions.get, column_names([*residual, *order])))
     paths = []
-    for each in _definitions(table, [index for index in table.indexes if not index.method], names):
+    for at, each in enumerate(rows_of(table).memo(_ordered_definitions) if names is None else _ordered_definitions(table, names)):
         may_skip = not each.second.isdisjoint(named) and not each.later.isdisjoint(undecided)
-        may_gain = each.first is None or may_skip or not each.first.isdisjoint(named)
-        if may_gain and (bound := _for_query(each, conjuncts, positions, assumptions)) is not None:
-            paths.append(_path(constraints, each, bound, conjuncts, names))
-    return paths
+        if each.first is None or may_skip or not each.first.isdisjoint(named):
+            if (key := (index_paths, at, *map(id, conjuncts))) not in constraints.derived:
+                bound = _for_query(each, conjuncts, positions, assumptions)
+                # The entry keeps the conditions, so that no others get their ids.
+                constraints.derived[key] = bound and _path(constraints, each, bound, conjuncts, names), tuple(conjuncts)
+            paths.append(constraints.derived[key][0])
+    return list(filter(None, paths))
 
 
 def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None, postgres: PostgresVersion) -> Scalar:
@@ -173,6 +176,10 @@ def _definitions(table: TableDescriptor, indexes: Sequence[IndexDescriptor], nam
     """Return the usable ones of some indexes.  They are cached with the table, unless it has users' objects, which change on their own."""
     known = rows_of(table).memo(_all_definitions) if names is None else {each.index_id: _definition(table, each, names) for each in indexes}
     return [found for index in indexes for found in known[index.index_id]]
+
+
+def _ordered_definitions(table: TableDescriptor, names: Names | None = None) -> list[_Definition]:
+    return _definitions(table, [index for index in table.indexes if not index.method], names)
 
 
 def _all_definitions(table: TableDescriptor) -> Mapping[int, list[_Definition]]:
@@ -223,7 +230,8 @@ def _ordered_index(table: TableDescriptor, index: IndexDescriptor, bound: BoundI
         places=places,
         computed={_name(found): ids[found.column_id] for found in index.expressions},
         row_key=tuple([ids[part.column_id] for part in table.primary.columns]),
-        is_plain=not index.expressions and all(table.columns[position] == entries.columns[place] for position, place in places.items()),
+        is_plain=not index.expressions
+        and all(table.columns[position].type == entries.columns[place].type for position, place in places.items()),
     )
 
 

@@ -107,7 +107,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     @property
     def has_array(self) -> bool:
         """Whether an array pins a column, so that there may be any number of spans."""
-        return any(isinstance(value, Items) for each in self.branches or [self] for values in each.equal for value in values)
+        return any(each.has_array for each in self.branches) if self.branches else Items in map(type, itertools.chain(*self.equal))
 
     @property
     def is_single(self) -> bool:
@@ -122,7 +122,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     @property
     def is_scattered(self) -> bool:
         """Whether the rows after the pinned columns lie in several buckets, each with an order of its own."""
-        buckets = rows_of(self.table).buckets
+        buckets = rows_of(self.table).buckets if self.table.primary.buckets else None
         return buckets is not None and len(self.equal) < buckets.hashed
 
     @property
@@ -221,8 +221,13 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             span = span.clipped(other)
         return span
 
+    def find(self, parameters: Sequence[Datum]) -> Sequence[Any]:
+        """Return the ascending keys of a point access, or else the spans.  Raises as `spans` does."""
+        spans = self.spans(parameters)
+        return [span.start for span in spans] if self.is_point else spans
+
     def finder(self) -> Callable[[Sequence[Datum]], Sequence[Any]]:
-        """Compile the function from parameters to the ascending keys of a point access, or else the spans.  It raises as `spans` does."""
+        """Compile `find`."""
         source = Source("find", "parameters")
         source.line(f"return {self.write_finder(ScalarWriter(source), 'parameters')}")
         find: Callable[[Sequence[Datum]], Sequence[Any]] = source.function()
@@ -234,7 +239,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         parameters: the expression of all parameters, also of those that the writer has as `arguments`.
         """
         source, rows, boxes = writer.source, rows_of(self.table), self.branches or (self,)
-        defined = f"{source.bind(self._keys if self.is_point else self.spans, 'define')}({parameters})"
+        defined = f"{source.bind(self.find, 'define')}({parameters})"
         is_common = rows.buckets is None and type(rows.key_codec) is KeyCodec and len(boxes) <= _WRITTEN_BRANCHES_MAX
         if not is_common or not all((box.equal or box.is_bounded) and NULL_VALUE not in itertools.chain(*box.equal) for box in boxes):
             return source.assign(defined, "found")
@@ -247,14 +252,16 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             source.line(f"{found} = sorted({{*{found}}})" if self.is_point else f"{found} = {source.bind(joined_spans, 'join')}({found})")
         return found
 
-    def _keys(self, parameters: Sequence[Datum]) -> list[bytes]:
-        return [span.start for span in self.spans(parameters)]
+    @property
+    def is_correlated(self) -> bool:
+        """Whether an outer row narrows the spans."""
+        return _has_outer_column(*self.taken)
 
     def _tests_of_pinned(self) -> Iterator[tuple[int, Value]]:
         """Yield the residual of each column that an outer row may pin, as a function of its value, and the column's place in `equal`."""
-        tests = [each for each in self.residual if is_harmless(each) and not _has_outer_column(each)]
-        if not tests or not any(map(_has_outer_column, self.taken)):
+        if not self.residual or not self.is_correlated:
             return
+        tests = [each for each in self.residual if is_harmless(each) and not _has_outer_column(each)]
         for place, position in enumerate(rows_of(self.table).key_positions[: len(self.equal)]):
             own, type_ = {name: 0 for name, at in self.columns.items() if at == position}, self.table.columns[position].type
             condition = conjunction([each for each in tests if (names := column_names([each])) and names <= own.keys()])
@@ -303,8 +310,8 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             source.line(f"if start < end: {found}.append({bind(partial(tuple.__new__, Span), 'span')}((start, end)))")
 
 
-def _has_outer_column(condition: Scalar) -> bool:
-    return any(isinstance(node, Parameter) and node.outer_column is not None for node in own_nodes(condition))
+def _has_outer_column(*conditions: Scalar) -> bool:
+    return any(isinstance(node, Parameter) and node.outer_column is not None for node in own_nodes(*conditions))
 
 
 def _choices(values: Sequence[Value], _: Sequence[Datum], parameters: Sequence[Datum]) -> list[Datum]:
@@ -339,16 +346,19 @@ def key_access(table: TableDescriptor, conjuncts: Sequence[Scalar], columns: Map
 
 def primary_access(constraints: ConstraintReader, conjuncts: Sequence[Scalar]) -> KeyAccess:
     """Do the same with a reader that other paths share."""
-    return _access(constraints, list(map(constraints.read, conjuncts)), 0)
+    if (key := (primary_access, *map(id, conjuncts))) not in constraints.derived:
+        constraints.derived[key] = _access(constraints, list(map(constraints.read, conjuncts)), 0)
+    access: KeyAccess = constraints.derived[key]
+    return access
 
 
 def skipping_access(constraints: ConstraintReader, access: KeyAccess) -> KeyAccess | None:
     """Return the access that skips over the column at another's `next_position`; None if no condition narrows it behind that column."""
+    if not access.residual or len(access.table.primary.columns) < len(access.equal) + 2 or access.table.primary.buckets:
+        return None
+    if access.next_position is None or not all(map(is_one_value, access.equal)):
+        return None
     key, pinned = rows_of(access.table).key_positions, len(access.equal)
-    if len(key) < pinned + 2 or not access.residual or access.next_position is None or access.table.primary.buckets:
-        return None
-    if not all(map(is_one_value, access.equal)):
-        return None
     if key[pinned + 1] not in map(constraints.columns.get, column_names(access.residual)):
         return None
     conjuncts = [*[each for each in access.taken if not _among([each], access.residual)], *access.residual]
@@ -362,9 +372,11 @@ def _access(constraints: ConstraintReader, conjuncts: Sequence[Conjunct], depth:
     if plain.is_point or depth >= _DEPTH_MAX:
         return plain
     for node, constraint in conjuncts:
+        if constraint is not None:
+            continue
         branches: list[KeyAccess] = []
         is_exact, count = True, 0
-        for own in _alternatives(node) if constraint is None else ():
+        for own in _alternatives(node):
             constrained = [(each, found) for each, found in conjuncts if found is not None]
             branch = _access(constraints, [*constrained, *map(constraints.read, own)], depth + 1, skipped)
             count += sum(math.prod(map(_count, each.equal)) for each in branch.branches or [branch])
@@ -449,8 +461,8 @@ def _box(constraints: ConstraintReader, conjuncts: Sequence[Conjunct], skipped: 
     return KeyAccess(
         table=table,
         equal=tuple(equal),
-        lower=tuple([each.lower for each in bounds if each.lower]),
-        upper=tuple([each.upper for each in bounds if each.upper]),
+        lower=tuple([each.lower for each in bounds if each.lower]) if bounds else (),
+        upper=tuple([each.upper for each in bounds if each.upper]) if bounds else (),
         is_bounded=bool(bounds),
         taken=tuple(taken),
         residual=tuple(residual),

@@ -18,6 +18,7 @@ import math
 from collections.abc import Callable, Sequence
 from decimal import Decimal
 from functools import partial, reduce
+from operator import attrgetter
 from typing import Any, TypeAlias
 
 import msgspec
@@ -93,6 +94,9 @@ class _Tested(msgspec.Struct, frozen=True):
     """Whether its constraint has only the beginning of a pattern."""
 
 
+_is_pattern, _is_joining = attrgetter("is_pattern"), attrgetter("is_joining")
+
+
 def _tested(node: Scalar, constraint: Constraint | None, passing: pa.Array | None) -> _Tested:
     if constraint is None:
         return _Tested(node, None, passing)
@@ -128,7 +132,7 @@ class Selectivity:
         if not conditions:
             return 1.0
         tests = list(map(self._tested, conditions))
-        of_spans = of_spans and any(test.is_pattern for test in tests)
+        of_spans = of_spans and any(map(_is_pattern, tests))
         if (key := (of_spans, *map(id, conditions))) not in self._combined:
             self._combined[key] = self._of_all(tests, of_spans=of_spans)
         return self._combined[key]
@@ -137,7 +141,8 @@ class Selectivity:
         if of_spans:
             tests = [msgspec.structs.replace(each, passing=None) if each.is_pattern else each for each in tests]
         # The share of a join's equality already leaves out the NULLs.
-        if not_null := [Constraint(each.constraint.position) for each in tests if each.constraint and each.is_joining]:
+        if any(map(_is_joining, tests)):
+            not_null = [Constraint(each.constraint.position) for each in tests if each.constraint and each.is_joining]
             tests = [each for each in tests if each.constraint not in not_null]
         sampled, unsampled, joining = 1.0, 1.0, [1.0]
         for group in _by_interval(tests):
@@ -164,7 +169,9 @@ class Selectivity:
 
     def values(self, pinning: Sequence[Value]) -> float:
         """Return how many values a pinned column has, with the items of arrays."""
-        return max(sum([self._items(value) if isinstance(value, Items) else 1 for value in pinning]), 1)
+        if Items not in map(type, pinning):
+            return max(len(pinning), 1)
+        return sum([self._items(value) if isinstance(value, Items) else 1 for value in pinning])
 
     def _items(self, array: Items) -> float:
         is_known = self._assumptions.knows(array.condition.operands[1])
@@ -243,18 +250,19 @@ class Selectivity:
     def _of_constraints(self, constraints: Sequence[Constraint], group: Sequence[_Tested]) -> float:
         first, statistics = constraints[0], self._statistics
         column, operands = self._table.columns[first.position], [node for each in constraints for node in each.operands]
-        has_lower, has_upper = any(each.lower for each in constraints), any(each.upper for each in constraints)
+        has_lower = not first.values and any(each.lower for each in constraints)
+        has_upper = not first.values and any(each.upper for each in constraints)
         if not (first.values or has_lower or has_upper):
             return 1 - self._null_share(first.position)
         is_known = statistics is not None and statistics.column(column.column_id) is not None
         measure: Measure[float] | None = None
         if statistics is not None and is_known and all(map(self._assumptions.knows, operands)):
-            values = _ColumnValues(statistics, column)
+            values = _ColumnValues.of(statistics, column, is_for_range=not first.values)
             if first.values and not column.type.unkeyed.has_key_bytes:
                 measure = partial(values.among, first)
             elif not first.values and values.histogram:
                 measure = partial(values.within, constraints)
-            is_even = len(first.values) > 0 and not any(isinstance(each, Items) for each in first.values) and values.is_even
+            is_even = len(first.values) > 0 and Items not in map(type, first.values) and values.is_even
             if measure is not None and (share := self._measured(measure, is_varying=not is_even and any(map(is_variable, operands)))):
                 return share
         if first.values:
@@ -313,12 +321,24 @@ def _by_interval(tests: Sequence[_Tested]) -> list[list[_Tested]]:
 
 
 class _ColumnValues:
-    """The distribution of a column's values."""
+    """The distribution of a column's values.  All plans with the same statistics share it."""
+
+    @classmethod
+    def of(cls, statistics: TableStatistics, column: ColumnDescriptor, *, is_for_range: bool) -> "_ColumnValues":
+        """Return that of a column.  It does not refer to the statistics, so that no cycle keeps an old sample."""
+        if (key := (column.column_id, column.type)) not in statistics.distributions:
+            statistics.distributions[key] = cls(statistics, column)
+        values: _ColumnValues = statistics.distributions[key]
+        if is_for_range and not values.histogram and has_histogram(column.type):
+            values.histogram = statistics.histogram_of(layout_column(column.column_id, column.type))
+        return values
 
     def __init__(self, statistics: TableStatistics, column: ColumnDescriptor) -> None:
         known, layout = statistics.column(column.column_id), layout_column(column.column_id, column.type)
         assert known is not None, "the caller has checked it"
-        self._statistics, self._column, self._null_share = statistics, column, known.null_share
+        self._rows, self._null_share = statistics.rows, known.null_share
+        self.histogram: Sequence[Any] = ()
+        """Ascending values, between which lie equal parts of the rest; none until a range needs them, or if datums have no order."""
         self._common: dict[Any, float] = dict(statistics.common_of(layout))
         # A sample may lack the rare values, such as those of a flag for work to do.  Queries ask for just these.
         unseen = 0.5 / SAMPLE_ROWS if statistics.rows > SAMPLE_ROWS else 0.0
@@ -327,16 +347,10 @@ class _ColumnValues:
         self._each = EQUAL_SHARE if known.distinct is None else self._rest / max(known.distinct - len(self._common), 1.0)
 
     @cached_property
-    def histogram(self) -> Sequence[Any]:
-        """Ascending values, between which lie equal parts of the rest; none if the type's datums have no order."""
-        column = self._column
-        return self._statistics.histogram_of(layout_column(column.column_id, column.type)) if has_histogram(column.type) else ()
-
-    @property
     def is_even(self) -> bool:
         """Whether one plan serves every single value."""
         shares = [*self._common.values(), *([self._each] if self._rest > 0.01 or not self._common else [])]
-        return max(shares) <= max(min(shares), FEW_ROWS / max(self._statistics.rows, 1)) * ALIKE_RATIO
+        return max(shares) <= max(min(shares), FEW_ROWS / max(self._rows, 1)) * ALIKE_RATIO
 
     def among(self, constraint: Constraint, parameters: Sequence[Datum]) -> float:
         """Return the share of the rows that have one of a constraint's values."""

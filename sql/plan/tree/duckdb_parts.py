@@ -12,10 +12,11 @@ Invariants:
 - The stages of a part are planned only when it runs or is explained, because most parts with an `Adaptive` never need them.
 """
 
+import itertools
 import math
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 
 import msgspec
 
@@ -26,7 +27,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.properties import is_grouped
 from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
-from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
+from dsdb.sql.ir.rewriting import column_names, find_relations, relations_in, rewritten, with_scalars_rewritten
 from dsdb.sql.ir.scalars import Call, ColumnRef, Comparator, Or, Scalar, comparator_of, conjunction, conjuncts_of, constant, parameter
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
 from dsdb.sql.plan.operators import (
@@ -109,6 +110,8 @@ PERHAPS_NO_ROWS = 5
 """A part that is expected to give at most so many rows often gives none."""
 UNKNOWN = Estimate(1_000.0, 5.0 * DUCKDB_COST, 5.0 * DUCKDB_COST)
 """Of a query that only DuckDB can run."""
+_UNBOUNDED = frozenset({RecursiveUnion, ProjectSet, Window, DuckdbQuery, VirtualScan})
+"""The operators whose work is not bounded by the keys that a plan reads."""
 
 
 def as_query(node: Query | Item, scope: Scope, request: Request) -> Query:
@@ -126,20 +129,39 @@ def duckdb_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
     if columns is None:
         columns = [ResultColumn(name, scope.planning.types.get(name, BOOL)) for name in names]
     planning = scope.planning
-    sources = [planning.sources[name] for name in sorted({table.name for table in find_relations(query, TableInput)})]
-    indexed = [each for each in sources if each.is_stored and each.table.indexes and each.conditions() and planning.options.uses_indexes]
-    reads = [(source, own_read(source, scope)) for source in indexed if source.tree is None]
-    index_ids = {source.input_name: read.in_duckdb.index_id for source, read in reads if read.in_duckdb.index_id is not None}
+    inputs = sorted({node.name for node in relations_in(query) if isinstance(node, TableInput)})
     # A query of one table runs in DuckDB because its rows are many.
-    may_search = len(sources) > 1 and planning.options.executor is Executor.AUTO
+    may_search = len(inputs) > 1 and planning.options.executor is Executor.AUTO
+    index_ids, searches = dict[str, int](), list[KeySearch]()
+    for name in inputs if planning.options.uses_indexes else ():
+        source = planning.sources[name]
+        if source.table.indexes and source.tree is None and source.is_stored and source.conditions():
+            read = own_read(source, scope)
+            if read.in_duckdb.index_id is not None:
+                index_ids[name] = read.in_duckdb.index_id
+            if may_search and (search := _key_search(source, read)) is not None:
+                searches.append(search)
     return DuckdbQuery(
         columns=names,
         estimate=estimate,
         results=tuple(columns),
-        stages=cache(partial(_stages, query, scope, tuple(columns), index_ids)),
+        stages=_LateStages(partial(_stages, query, scope, tuple(columns), index_ids)),
         is_correlated=scope.count > planning.parameter_count,
-        searches=tuple([search for source, read in reads if may_search and (search := _key_search(source, read)) is not None]),
+        searches=tuple(searches),
     )
+
+
+class _LateStages:
+    """Plans stages at its first call.  `functools.cache` would take longer to wrap the function than the rest of the operator takes."""
+
+    def __init__(self, plan: Callable[[], SelectPlan]) -> None:
+        self._plan = plan
+        self._stages: SelectPlan | None = None
+
+    def __call__(self) -> SelectPlan:
+        if self._stages is None:
+            self._stages = self._plan()
+        return self._stages
 
 
 def _key_search(source: BaseSource, read: OwnRead) -> KeySearch | None:
@@ -207,17 +229,19 @@ def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuer
         return by_rows if executor is Executor.ROWS else in_duckdb()
     operators = walk_plan(by_rows)
     scans = [each for each in operators if isinstance(each, Scan)]
-    if [scan for scan in scans if scan.nearest is not None and scan.nearest.is_correlated]:
-        # DuckDB would compare each outer row with all rows.
-        return by_rows
-    are_listed = not [scan for scan in scans if not scan.access.is_point or scan.access.has_array]
+    are_listed, has_pairs = True, False
+    for scan in scans:
+        if scan.nearest is not None and scan.nearest.is_correlated:
+            # DuckDB would compare each outer row with all rows.
+            return by_rows
+        are_listed = are_listed and scan.access.is_point and not scan.access.has_array
+        has_pairs = has_pairs or bool(scan.in_duckdb.pairs)
     is_cheap = by_rows.estimate.cost <= DUCKDB_COST or len(scans) == 1
-    are_listed &= all(each.estimate.is_single for each in operators if isinstance(each, PartitionScan))
-    is_bounded = {RecursiveUnion, ProjectSet, Window, DuckdbQuery, VirtualScan}.isdisjoint(map(type, operators))
-    if are_listed and is_cheap and is_bounded:
+    is_bounded = _UNBOUNDED.isdisjoint(map(type, operators))
+    if are_listed and is_cheap and is_bounded and all(each.estimate.is_single for each in operators if isinstance(each, PartitionScan)):
         return by_rows
-    budget = int(round(_duckdb_cost(query, by_rows, scope), -2))
-    excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_duckdb.pairs for scan in scans) else 1)
+    budget = int(round(_duckdb_cost(query, operators, scope), -2))
+    excess = by_rows.estimate.cost / budget / (JOIN_ERROR if has_pairs else 1)
     duckdb_runs = 0 if excess <= 1 or _has_assumed_sizes(by_rows, scope) else min(math.ceil(excess), FIRST_RUNS_MAX)
     # Only now, because the estimate by rows overrates its own parts in DuckDB as much.
     if any(_gets_join_keys(scan, scope) for scan in scans):
@@ -277,7 +301,7 @@ def cheaper_executor(item: Query | Item, plan: Operator, scope: Scope, request: 
     if scope.outer and plan.estimate.rows > CORRELATED_ROWS_MAX:
         return plan
     query = as_query(item, scope, request)
-    own = _duckdb_cost(query, plan, scope)
+    own = _duckdb_cost(query, walk_plan(plan), scope)
     cost = own + plan.estimate.rows * DUCKDB_ROW_COST
     if 2 * cost > plan.estimate.cost or has_guarded_query(query) or _has_assumed_sizes(plan, scope):
         return plan
@@ -290,9 +314,9 @@ def as_in_duckdb(plan: Operator, node: Query | Item, query: Query, scope: Scope)
     return projected(plan, query.outputs, scope) if query is not node and isinstance(query, Select) else plan
 
 
-def _duckdb_cost(query: Query, plan: Operator, scope: Scope) -> float:
-    """Return what DuckDB would cost in place of a query's plan."""
-    operators = walk_plan(plan)
+def _duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> float:
+    """Return what DuckDB would cost in place of a query's plan.  operators: as `walk_plan` lists them."""
+    plan = operators[0]
     as_of = sorted_inputs(query) if any(isinstance(each, Scan) and _finds_neighbours(each) for each in operators) else set()
     # A cheap plan uses up its budget only if it meets common values, and these multiply DuckDB's pairs too.
     pairs = _pairs(plan, 1.0, scope, as_of) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST else 1)
@@ -325,9 +349,13 @@ def _duckdb_cost(query: Query, plan: Operator, scope: Scope) -> float:
 
 def _looks_up_common_values(operators: Sequence[Operator], scope: Scope) -> bool:
     """Tell whether a plan joins by a skewed column."""
-    keys = [key for each in operators if isinstance(each, HashJoin) for pair in each.keys for key in pair]
-    keys += [condition for each in operators if isinstance(each, Scan) for condition in each.access.taken if is_correlated(condition)]
-    return any(map(scope.planning.common_share, sorted(column_names(keys).union(outer_columns(keys)))))
+    keys: list[Scalar] = []
+    for each in operators:
+        if isinstance(each, HashJoin):
+            keys += itertools.chain(*each.keys)
+        elif isinstance(each, Scan):
+            keys += filter(is_correlated, each.access.taken)
+    return bool(keys) and any(map(scope.planning.common_share, sorted(column_names(keys).union(outer_columns(keys)))))
 
 
 def _cells_of_lookup(scan: Scan, scope: Scope) -> float:

@@ -7,6 +7,7 @@ it.  If the row executor can run such a part too, both plans stand below an `Ada
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import filterfalse
 from typing import NamedTuple, assert_never
 
 import msgspec
@@ -89,8 +90,9 @@ def plan_tree(query: WholeQuery, options: Options) -> Tree:
     query = rewrite(query, assumptions, uses_indexes=options.uses_indexes, is_again=options.is_rewritten)
     planning = Planning([query.tree], query.sources, options._replace(values=None), assumptions, plan_query)
     planning.plan_again = _plan_part
-    planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)
-    root = plan_query(query.tree, planning.scope(), Request(), query.columns)
+    for name, column in zip(query.tree.columns, query.columns):
+        planning.types.setdefault(name, column.type)
+    root = plan_query(query.tree, planning.scope(), WHOLE, query.columns)
     root = with_snapshot(root, query) if planning.write_count or query.effects.routines else root
     planning.finish()
     return Tree(root, tuple(planning.statistics.values()), assumptions, query.names)
@@ -106,12 +108,12 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
     if scope.outer and scope.planning.options.executor is Executor.ENGINE and scope.has_volatile(node):
         # It runs for each outer row, and DuckDB takes milliseconds for a run.
         scope = scope.with_any_executor()
-    kept = [condition for condition in request.conditions if not scope.suits_duckdb(condition)]
+    kept = list(filterfalse(scope.suits_duckdb, request.conditions))
     if isinstance(node, TableInput) and any(may_match_index(condition, scope) for condition in kept):
         plan = _by_rows(node, scope, request)
         if any(isinstance(each, Scan) and each.index is not None and each.index.awaits for each in walk_plan(plan)):
             return plan
-    request = request._replace(conditions=tuple(filter(scope.suits_duckdb, request.conditions)))
+    request = request._replace(conditions=tuple(filter(scope.suits_duckdb, request.conditions))) if kept else request
     query = as_query(node, scope, request)
 
     def with_its_columns(plan: Operator) -> Operator:
@@ -119,7 +121,10 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
 
     def in_duckdb(estimate: Estimate, by_rows: Callable[[], Operator]) -> DuckdbQuery:
         made = duckdb_query(query, scope, estimate, columns)
-        early = early_values_of(made, query, scope, _plan_part) if _may_have_early_values(query, scope) else None
+        if not any(node.sub_queries for node in relations_in(query)):
+            return msgspec.structs.replace(made, by_rows=by_rows)
+        # A query that runs for each outer row has no early values, because they would run for each too.
+        early = early_values_of(made, query, scope, _plan_part) if scope.planning.options.has_early_values and not scope.outer else None
         return msgspec.structs.replace(made, by_rows=by_rows, is_guarded=has_guarded_query(query), early_values=early)
 
     try:
@@ -142,11 +147,6 @@ def _with_second_plan(plan: Adaptive, query: Query, scope: Scope) -> Adaptive:
         return plan_for_common_values(query, plan.by_rows, plan.in_duckdb.results, scope, _plan_part, values)
 
     return msgspec.structs.replace(plan, for_common_values=second)
-
-
-def _may_have_early_values(query: Query, scope: Scope) -> bool:
-    """A query that runs for each outer row has none, because they would run for each too."""
-    return scope.planning.options.has_early_values and not scope.outer and any(node.sub_queries for node in relations_in(query))
 
 
 def _plan_part(query: WholeQuery, options: Options) -> LatePlan:

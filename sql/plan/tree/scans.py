@@ -19,7 +19,8 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.ir.properties import has_volatile, is_effect, is_harmless
+from dsdb.sql.ir.properties import has_volatile, is_awaited, is_effect, is_harmless, is_volatile
+from dsdb.sql.ir.relational import SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import column_names, has_query, nodes_in
 from dsdb.sql.ir.scalars import (
     Call,
@@ -47,7 +48,7 @@ from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
 from dsdb.sql.plan.access.nearest_paths import nearest_order
 from dsdb.sql.plan.access.spans import KeyAccess, primary_access, skipping_access
 from dsdb.sql.plan.estimates.selectivity import ALIKE_RATIO, ROWS_DEFAULT, Selectivity
-from dsdb.sql.plan.operators import DuckdbWork, Estimate, IntersectedIndex, Operator, Scan, Values
+from dsdb.sql.plan.operators import DuckdbWork, Estimate, IntersectedIndex, Operator, PlannedQuery, Scan, Values
 from dsdb.sql.plan.rewrites.conditions import with_new_parts
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, outer_columns, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, DuckdbOnlyError, NoOrderError, OwnRead, Request, Scope
@@ -109,7 +110,7 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     if not source.is_stored and not is_virtual(source.table):
         raise DuckdbOnlyError(f'reading "{source.table.name}"')
     conditions = source.conditions(request.conditions)
-    if any(isinstance(each, Constant) and each.value is not True for each in conditions):
+    if Constant in map(type, conditions) and any(isinstance(each, Constant) and each.value is not True for each in conditions):
         return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
     if not source.is_stored:
         return plan_virtual_scan(source, scope, request)
@@ -122,8 +123,9 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
             awaited.append(each)
     reads = _TableReads(source, scope, request, awaited)
     plan = reads.cheapest(immediate)
-    if not (request.conditions or request.order or request.columns or awaited) and all(_is_own(each, source) for each in conditions):
-        scope.planning.own_reads.setdefault(source.input_name, OwnRead(plan, reads.in_duckdb))
+    is_whole = not (request.conditions or request.order or request.columns or awaited)
+    if is_whole and source.input_name not in scope.planning.own_reads and _are_own(conditions, source):
+        scope.planning.own_reads[source.input_name] = OwnRead(plan, reads.in_duckdb)
     return filtered(plan, awaited, scope)
 
 
@@ -132,13 +134,20 @@ def own_read(source: BaseSource, scope: Scope) -> OwnRead:
     known = scope.planning.own_reads
     if source.input_name not in known:
         reads = _TableReads(source, scope, WHOLE, ())
-        plan = reads.cheapest([plan_scalar(each, source.positions, scope) for each in source.conditions() if _is_own(each, source)])
+        plan = reads.cheapest([plan_scalar(each, source.positions, scope) for each in source.conditions() if _are_own([each], source)])
         known[source.input_name] = OwnRead(plan, reads.in_duckdb)
     return known[source.input_name]
 
 
-def _is_own(condition: Scalar, source: BaseSource) -> bool:
-    return is_immediate(condition) and not has_volatile(condition) and column_names([condition]) <= source.positions.keys()
+def _are_own(conditions: Sequence[Scalar], source: BaseSource) -> bool:
+    """Tell whether some conditions need only a table's row, and give the same for it each time."""
+    for node in own_nodes(*conditions):
+        if type(node) is ColumnRef:
+            if node.name not in source.positions:
+                return False
+        elif isinstance(node, (Call, SubQuery, PlannedQuery)) and (not isinstance(node, Call) or is_awaited(node) or is_volatile(node)):
+            return False
+    return True
 
 
 def may_match_index(condition: Scalar, scope: Scope) -> bool:
@@ -168,7 +177,7 @@ class _TableReads:
     def __init__(self, source: BaseSource, scope: Scope, request: Request, awaited: Sequence[Scalar]) -> None:
         self._source, self._scope, self._request, self._awaited = source, scope, request, awaited
         used = scope.planning.used if request.columns is None else request.columns
-        self._needed = {name for name in source.positions if name in used} | column_names(awaited).intersection(source.positions)
+        self._needed = source.positions.keys() & (used | column_names(awaited) if awaited else used)
         self._constraints = scope.planning.constraints(source)
         self.in_duckdb = DuckdbWork(0.0, 0.0)
         """DuckDB's scan in place of the cheapest plan."""
@@ -186,11 +195,11 @@ class _TableReads:
         order, access = self._request.order, primary_access(self._constraints, conditions)
         if access.is_point and (access.is_single or not order):
             return self._by_keys(access)
-        if (statistics := self._scope.planning.statistics_of(self._source.table)) is not None:
+        statistics = self._scope.planning.statistics_of(self._source.table)
+        if statistics is not None and statistics.width_bytes_max > NARROW_VALUE_BYTES:
             needed = {self._source.table.columns[self._source.positions[name]].column_id for name in self._needed}
-            self._long_bytes = sum(
-                [max(each.width_bytes - NARROW_VALUE_BYTES, 0) for each in statistics.columns if each.column_id in needed]
-            )
+            widths = [each.width_bytes for each in statistics.columns if each.column_id in needed]
+            self._long_bytes = sum([max(width - NARROW_VALUE_BYTES, 0) for width in widths])
             self._width_cost += self._long_bytes / BYTES_OF_ROW
         scans, rows = self._scans(conditions, order, access)
         self.in_duckdb = scans[0].in_duckdb if scans else self.in_duckdb
@@ -243,7 +252,7 @@ class _TableReads:
         if is_inner or rows > 1:
             rows = min(rows, self._selectivity.rows * self._selectivity.share(conditions))
         rows = rows if is_inner else max(rows, 1.0)
-        work, scans = self._duckdb_work(paths, conditions), []
+        work, scans = self._duckdb_work(paths, conditions, is_inner=is_inner), []
         for path in paths:
             if order and not path.access.is_single:
                 if (found := _order_of(path, order, positions)) is not None:
@@ -282,19 +291,23 @@ class _TableReads:
         held = None if path.index is None else path.index.columns.keys()
         return held is not None and self._needed <= held and column_names(path.access.residual) <= held
 
-    def _duckdb_work(self, paths: Sequence[_Path], conditions: Sequence[Scalar]) -> DuckdbWork:
+    def _duckdb_work(self, paths: Sequence[_Path], conditions: Sequence[Scalar], *, is_inner: bool) -> DuckdbWork:
         """DuckDB scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
-        usable = [path for path in paths if path.index is None or (self._is_covering(path) and path.index.is_narrowed)]
-        usable = [path for path in usable if not path.skips and not any(map(is_correlated, path.access.taken))]
+        usable = [
+            path
+            for path in paths
+            if (path.index is None or (self._is_covering(path) and path.index.is_narrowed))
+            if not path.skips and not (is_inner and path.access.is_correlated)
+        ]
         total, best = self._selectivity.rows, min(usable, key=_duckdb_rank, default=None)
         read, index = (total, None) if best is None else (min(total, best.read), best.index)
         pairs = 0.0
-        if any(map(is_correlated, conditions)):
+        if is_inner:
             pairs = total * self._selectivity.share(
                 [each for each in conditions if comparator_of(each) is Comparator.EQ or not is_correlated(each)]
             )
         tested, positions = column_names(conditions), self._source.positions
-        cells = cells_of_row(self._source.table, [positions[name] for name in positions.keys() & (self._needed | tested)])
+        cells = cells_of_row(self._source.table, map(positions.__getitem__, positions.keys() & (self._needed | tested)))
         cells += self._long_bytes / BYTES_OF_CELL
         for name in positions.keys() & tested:
             type_ = self._source.table.columns[positions[name]].type
@@ -306,8 +319,12 @@ class _TableReads:
         source, access, index, is_covering = self._source, path.access, path.index, self._is_covering(path)
         conditions = access.residual if index is None or is_covering else index.row_conditions
         positions = index.columns if index is not None and is_covering else source.positions
-        names = {position: name for name, position in positions.items()}
         stored, needed = access.table if is_covering else source.table, self._needed | column_names(conditions)
+        names, wanted = [""] * len(stored.columns), set[int]()
+        for name, position in positions.items():
+            names[position] = name
+            if name in needed:
+                wanted.add(position)
         looked_up, on_entries = 0.0, []
         if index is not None and not is_covering:
             on_entries = [each for each in access.residual if column_names([each]).issubset(index.columns) and is_harmless(each)]
@@ -324,9 +341,9 @@ class _TableReads:
         share = min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0
         row_key = index.row_key if index is not None and is_covering else rows_of(stored).key_positions
         return Scan(
-            columns=tuple([names.get(position, "") for position in range(len(stored.columns))]),
+            columns=tuple(names),
             # Row locks find a row by its key.
-            wanted=frozenset([*row_key, *[position for position, name in names.items() if name in needed]]),
+            wanted=frozenset([*row_key, *wanted]),
             estimate=Estimate(rows, startup + cost, startup, access.is_single),
             input_name=source.input_name,
             table=source.table,
@@ -389,7 +406,7 @@ class _TableReads:
             return []
         path = self._path(access, None, self._selectivity)
         rows = max(min(self._selectivity.rows * self._selectivity.share(conditions), path.read), 1.0)
-        scan = self._scan(path, None, rows, self._duckdb_work([path], conditions))
+        scan = self._scan(path, None, rows, self._duckdb_work([path], conditions, is_inner=any(map(is_correlated, conditions))))
         search = NEAREST_COST + (scan.estimate.cost - scan.estimate.startup) / NEAREST_ROWS
         return [msgspec.structs.replace(scan, nearest=order, estimate=Estimate(rows, search + rows / scan.share, search))]
 
@@ -449,8 +466,11 @@ class _TableReads:
 
 def cells_of_row(table: TableDescriptor, positions: Iterable[int]) -> float:
     """Return what some columns of a row cost DuckDB, in numbers."""
-    columns = rows_of(table).layout.columns
-    return max(sum([TEXT_CELLS if columns[at].kind in _TEXTS or columns[at].is_unbounded else 1 for at in positions]), 1)
+    return max(sum(map(rows_of(table).memo(_cells_of_columns).__getitem__, positions)), 1)
+
+
+def _cells_of_columns(table: TableDescriptor) -> list[int]:
+    return [TEXT_CELLS if column.kind in _TEXTS or column.is_unbounded else 1 for column in rows_of(table).layout.columns]
 
 
 def key_columns(source: BaseSource) -> tuple[str, ...]:

@@ -25,7 +25,7 @@ from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.ir.properties import has_effects, has_volatile, is_awaited, is_volatile, reads_session
 from dsdb.sql.ir.relational import Block, Compound, CteReference, Item, Modify, Query, Relational, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import Tree, column_names, find_relations, nodes_in, relations_in
-from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar, SortKey, column, column_of
+from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar, SortKey, column
 from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
@@ -136,9 +136,12 @@ class Planning:
         self.plan_query = plan_query
         self.plan_again: Callable[[WholeQuery, Options], LatePlan] | None = None
         """Plans a part of the statement on its own, when a run needs that."""
-        self.sources = {source.input_name: source for source in sources}
-        self.has_trees = any(source.tree is not None for source in sources)
+        self.sources: dict[str, BaseSource] = {}
+        self.has_trees = False
         """Whether the statement reads a partitioned table."""
+        for source in sources:
+            self.sources[source.input_name] = source
+            self.has_trees |= source.tree is not None
         for source in sources if self.has_trees and not options.uses_indexes else ():
             # Like an index, a CHECK constraint may be younger than the rows that the statement reads.
             self.sources[source.input_name] = unchecked = source.copy()
@@ -173,21 +176,22 @@ class Planning:
         self._selectivities: dict[tuple[str, int], Selectivity] = {}
         self._numbers = itertools.count(1)
         for tree in trees:
-            for node in nodes_in(tree):
-                self._note(node)
+            self._note_nodes(nodes_in(tree))
             for relation in relations_in(tree):
                 self._note_relation(relation)
-        for node in [node for source in sources for condition in source.conditions() for node in nodes_in(condition)]:
-            if isinstance(node, Parameter | Constant):
-                self._note(node)
+        for source in sources:
+            for condition in source.conditions():
+                self._note_nodes([node for node in nodes_in(condition) if isinstance(node, (Parameter, Constant))])
         assumptions.count = self.parameter_count
 
     def _note_relation(self, node: Relational) -> None:
-        if isinstance(node, Query):
+        if isinstance(node, Query) and node.ctes:
             self.lazy_recursions.update(cte.name for cte in node.ctes if needs_lazy_steps(cte, node))
         if isinstance(node, Block):
-            self.types.update({name: value.type for name, value in node.outputs})
-            self._origins.update({name: own for name, value in node.outputs if (own := column_of(value)) not in (None, name) and own})
+            for name, value in node.outputs:
+                self.types[name] = value.type
+                if isinstance(value, ColumnRef) and value.name != name:
+                    self._origins[name] = value.name
         elif isinstance(node, Compound):
             self._united.update(node.columns)
         elif isinstance(node, Modify):
@@ -198,16 +202,17 @@ class Planning:
             if node.table is not None:
                 self.parameter_count = max(self.parameter_count, node.table.parameter_count)
 
-    def _note(self, node: Scalar) -> None:
-        if isinstance(node, ColumnRef):
-            self.used.add(name := node.name)
-            self.types.setdefault(name, node.type)
-        elif isinstance(node, Parameter):
-            self.parameter_count = max(self.parameter_count, node.number)
-        elif isinstance(node, Constant):
-            self.parameter_count = max(self.parameter_count, node.parameter or 0)
-        elif isinstance(node, Call) and (reads_session(node) or (node.overload.has_effect and node.name != NEXT_VALUE)):
-            self.only_numbers = False
+    def _note_nodes(self, nodes: Iterable[Scalar]) -> None:
+        for node in nodes:
+            if isinstance(node, ColumnRef):
+                self.used.add(name := node.name)
+                self.types.setdefault(name, node.type)
+            elif isinstance(node, Parameter):
+                self.parameter_count = max(self.parameter_count, node.number)
+            elif isinstance(node, Constant):
+                self.parameter_count = max(self.parameter_count, node.parameter or 0)
+            elif isinstance(node, Call) and (reads_session(node) or (node.overload.has_effect and node.name != NEXT_VALUE)):
+                self.only_numbers = False
 
     def finish(self) -> None:
         """Drop what only the search needed.  The plan keeps this object, for the stages of DuckDB."""
@@ -232,7 +237,9 @@ class Planning:
         """Return a table's statistics, and note that the plan rests on them."""
         if table.partition_key is not None:
             return None
-        return self.statistics.setdefault(table.table_id, (table, self.options.statistics_of(table)))[1]
+        if table.table_id not in self.statistics:
+            self.statistics[table.table_id] = table, self.options.statistics_of(table)
+        return self.statistics[table.table_id][1]
 
     def constraints(self, source: BaseSource) -> ConstraintReader:
         """Return the reader of the conditions on a table."""
