@@ -38,7 +38,9 @@ FORM_CHARS_MAX = 2_000
 EXAMPLE_CHARS_MAX = 6_000
 """Of an example's text and parameters together."""
 _HAS_PLAN = re.compile(r"[( ]*(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES|TABLE)\b[^;]*", re.IGNORECASE)
-_CONSTANT = re.compile(rf"""(?P<kept>"[^"]+")|{MASKED_STRING}|'#*|(?:(?<![\w$])\d[\d_]*(?:\.[\d_]*)?|\.\d+)(?:[eE][+-]?\d+)?\w*""")
+_NAMES = r'"[^"]+"(?:(?:\.|, )"[^"]+")*'
+"""One match takes a whole list of quoted names, as ORMs write them."""
+_CONSTANT = re.compile(rf"""(?P<kept>{_NAMES})|{MASKED_STRING}|'#*|(?:(?<![\w$])\d[\d_]*(?:\.[\d_]*)?|\.\d+)(?:[eE][+-]?\d+)?\w*""")
 _NEEDS_NO_MASK = re.compile(r"""(?:[^'"$/&\-]++|"[^"]++"|(?<!\w)''(?!\s*')|\$(?=[0-9])|-(?!-)|/(?!\*))*""")
 """The text of most fingerprints: it has no comments, and only plain names and empty strings.  Masking the names of an ORM takes long."""
 _LIST = re.compile(r"\?(?:\s*,\s*\?)+")

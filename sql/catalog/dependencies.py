@@ -7,6 +7,7 @@ Invariants:
 - After `release_others` it keeps no other descriptor in memory.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
@@ -63,17 +64,18 @@ class RecordingCatalog(Catalog):
 
     def release_others(self) -> None:
         """Drop all descriptors that were not looked up."""
-        answers: list[Any] = []
+        answers: defaultdict[type, list[Any]] = defaultdict(list)
         for (method, _), noted in self._lookups.items():
-            answers += [] if method in _OF_PARTITIONS else noted if isinstance(noted, tuple) else [noted]
+            for each in () if method in _OF_PARTITIONS else noted if isinstance(noted, tuple) else (noted,):
+                answers[Member if isinstance(each, Member) else type(each)].append(each)
         kept = Catalog(
             self.version,
-            [each for each in answers if isinstance(each, DatabaseDescriptor)],
-            [each for each in answers if isinstance(each, TableDescriptor)],
-            [each for each in answers if isinstance(each, SequenceDescriptor)],
-            schemas=[each for each in answers if isinstance(each, SchemaDescriptor)],
-            roles=[each for each in answers if isinstance(each, RoleDescriptor)],
-            members=[each for each in answers if isinstance(each, Member)],
+            answers[DatabaseDescriptor],
+            answers[TableDescriptor],
+            answers[SequenceDescriptor],
+            schemas=answers[SchemaDescriptor],
+            roles=answers[RoleDescriptor],
+            members=answers[Member],
             format=self.format,
             lease_expiration=self.lease_expiration,
         )

@@ -74,14 +74,10 @@ def _has_effect(call: Call) -> bool:
     return call.overload.has_effect
 
 
-_PLAIN_NODES = frozenset({ColumnRef, Constant, Parameter, Comparison, And})
-"""The most common nodes that are no calls."""
-
-
 def _has_call_or_lock(tree: Tree, test: Callable[[Call], bool]) -> bool:
     nodes = nodes_in(tree)
     classes = set(map(type, nodes))
-    if not _PLAIN_NODES.issuperset(classes) and any(isinstance(node, Call) and test(node) for node in nodes):
+    if (Call in classes or AggregateCall in classes) and any(isinstance(node, Call) and test(node) for node in nodes):
         return True
     return (SubQuery in classes or not isinstance(tree, Scalar)) and takes_locks(tree)
 
@@ -143,7 +139,7 @@ def has_set_calls(scalars: Iterable[Scalar]) -> bool:
 
 def is_grouped(select: Select) -> bool:
     """Tell whether a SELECT gives a row for each group."""
-    return bool(select.group or select.having or group_aggregates(*select.results))
+    return bool(select.group or select.having or (AggregateCall in select.scalar_classes and group_aggregates(*select.results)))
 
 
 # ---- Equal expressions ----

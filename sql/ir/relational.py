@@ -16,8 +16,10 @@ Not here: visiting and replacing in whole trees (`rewriting`), and printing them
 
 import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import NamedTuple, Protocol, Self, TypeAlias, TypeVar
+from dataclasses import dataclass
+from itertools import chain
+from operator import attrgetter
+from typing import TYPE_CHECKING, NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
 import msgspec
 
@@ -32,6 +34,20 @@ from dsdb.storage.datum import Datum
 ChangeInput: TypeAlias = "Callable[[Relational], Relational]"
 """Replaces a query by a query, an item by an item, and a query of WITH by one."""
 ChangeScalar: TypeAlias = Callable[[Scalar], Scalar]
+
+# A first plan lists the parts of its nodes a hundred times, and Python 3.11 makes and calls a function for each comprehension.
+_name_of, _value_of, _columns_of = attrgetter("name"), attrgetter("value"), attrgetter("columns")
+_item_of, _condition_of, _query_of = attrgetter("item"), attrgetter("on"), attrgetter("query")
+
+if TYPE_CHECKING:
+    from dataclasses import replace as replace
+else:
+
+    def replace(node, /, **changes):
+        """Do as `dataclasses.replace` for a node, in a fifth of the time.  The copy lacks what the node has cached."""
+        made, fields = object.__new__(type(node)), node.__dataclass_fields__
+        vars(made).update(zip(fields, map(vars(node).__getitem__, fields)), **changes)
+        return made
 
 
 class _Node:
@@ -55,20 +71,26 @@ class _Node:
         return own_nodes(*self.scalars())
 
     @cached_property
+    def scalar_classes(self) -> frozenset[type[Scalar]]:
+        """The classes of these nodes."""
+        return frozenset(map(type, self.scalar_nodes))
+
+    @cached_property
     def sub_queries(self) -> "Sequence[SubQuery]":
         """The sub-queries in its own scalars."""
-        return [node for node in self.scalar_nodes if type(node) is SubQuery]
+        return [node for node in self.scalar_nodes if type(node) is SubQuery] if SubQuery in self.scalar_classes else ()
 
     @cached_property
     def children(self) -> "Sequence[Relational]":
         """Its inputs, and the queries in its own scalars."""
-        return [*self.inputs(), *[node.query for node in self.sub_queries]]
+        return [*self.inputs(), *map(_query_of, self.sub_queries)]
 
 
 class _Leaf(_Node):
     """A node without inputs and scalars."""
 
     scalar_nodes = sub_queries = children = ()
+    scalar_classes = frozenset()
 
 
 # ---- Clauses ----
@@ -165,22 +187,22 @@ class Block(_Node):
     @property
     def items(self) -> "list[Item]":
         """The operands of its FROM."""
-        return [] if self.first is None else [self.first, *[join.item for join in self.joins]]
+        return [] if self.first is None else [self.first, *map(_item_of, self.joins)]
 
     @property
     def values(self) -> list[Scalar]:
         """The scalars of its outputs."""
-        return [output.value for output in self.outputs]
+        return [*map(_value_of, self.outputs)]
 
     @property
     def item_columns(self) -> list[str]:
         """The DuckDB names of the columns of its items."""
-        return [name for item in self.items for name in item.columns]
+        return [*chain.from_iterable(map(_columns_of, self.items))]
 
     @property
     def columns(self) -> tuple[str, ...]:
         """The DuckDB names of its columns."""
-        return (*(self.item_columns if self.is_star else ()), *[output.name for output in self.outputs])
+        return (*(self.item_columns if self.is_star else ()), *map(_name_of, self.outputs))
 
     def with_items(self, items: "Sequence[Item]") -> Self:
         """Return it with other operands in the same joins."""
@@ -197,7 +219,7 @@ class Block(_Node):
 
     def scalars(self) -> Sequence[Scalar]:
         """Return its outputs, and the conditions of its joins."""
-        return [*self.values, *[join.on for join in self.joins if join.on is not None]]
+        return [*self.values, *filter(None, map(_condition_of, self.joins))]
 
     def with_parts(self, input_: ChangeInput, scalar: ChangeScalar) -> Self:
         """Replace these."""
@@ -241,7 +263,7 @@ class Select(Block):
     @property
     def is_plain(self) -> bool:
         """Whether it has no other clauses than FROM and WHERE."""
-        return not (self.ctes or self.group or self.having or self.is_distinct or self.order or self.counts or self.locks)
+        return not (self.ctes or self.group or self.having or self.is_distinct or self.order or self.limit or self.offset or self.locks)
 
     def only_rows(self, outputs: Iterable[Output]) -> "Select":
         """Return its FROM and WHERE with other outputs."""
@@ -268,8 +290,8 @@ class Select(Block):
     def scalars(self) -> Sequence[Scalar]:
         """Return the scalars of all clauses."""
         single = filter(None, (self.where, self.having, self.limit, self.offset))
-        locked = [part for lock in self.locks for part in lock.key]
-        keys = [*group_keys(self.group), *self.distinct_on, *sorted_values(self.order)]
+        locked = [part for lock in self.locks for part in lock.key] if self.locks else ()
+        keys = [*(group_keys(self.group) if self.group else ()), *self.distinct_on, *sorted_values(self.order)]
         return [*super().scalars(), *single, *keys, *locked, *self.runs_for]
 
     def with_parts(self, input_: ChangeInput, scalar: ChangeScalar) -> Self:

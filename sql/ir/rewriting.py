@@ -78,7 +78,10 @@ def first_position(scalar: Scalar) -> int | None:
 
 def with_children(node: Node, change: ChangeInput) -> Node:
     """Return a node with its inputs and the queries in its scalars replaced; the node itself if they all stay."""
-    changed = {child: new for child in dict.fromkeys(node.children) if (new := change(child)) is not child}
+    changed: dict[Relational, Relational] = {}
+    for child in dict.fromkeys(node.children):
+        if (new := change(child)) is not child:
+            changed[child] = new
     if not changed:
         return node
 

@@ -113,6 +113,7 @@ Render: TypeAlias = Callable[[Scalar], str]
 
 type_of: Callable[[Scalar], SqlType] = attrgetter("type")
 nullable_of: Callable[[Scalar], bool] = attrgetter("is_nullable")
+_value_of = attrgetter("value")
 
 
 def split_type(type_: SqlType) -> tuple[SqlType, SqlType | None]:
@@ -440,7 +441,7 @@ class SortKey(NamedTuple):
 
 def sorted_values(order: Iterable[SortKey]) -> list[Scalar]:
     """Return the values of an ORDER BY."""
-    return [key.value for key in order]
+    return [*map(_value_of, order)]
 
 
 def with_sorted_values(order: Iterable[SortKey], change: Callable[[Scalar], Scalar]) -> tuple[SortKey, ...]:

@@ -41,6 +41,7 @@ with deferrable_imports():
 
 T = TypeVar("T")
 _ROW_VERBS = word_set("SELECT WITH VALUES TABLE ( INSERT UPDATE DELETE MERGE")
+_NAMED, _TOKENS = (exp.Column, exp.Table, exp.Parameter), (exp.Identifier, exp.Literal)
 
 
 class ExplainStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,18 +140,20 @@ def position_of(node: exp.Expr | None) -> int | None:
     """Return the position of a node's first token in the text, counted in characters from 1, or None if it is unknown."""
     if node is None:
         return None
-    # Most nodes are columns and literals.
-    if type(node) is exp.Column or type(node) is exp.Literal:
-        parts = node.args
-        name = node if type(node) is exp.Literal else parts.get("catalog") or parts.get("db") or parts.get("table") or parts.get("this")
-        if name is not None and (name is node or not START.is_on(node)) and (start := START.get(name)) is not None:
-            return start + 1
     first = node
-    while isinstance(first, exp.Binary) and isinstance(first.this, exp.Expr):
+    while isinstance(first, exp.Binary) and isinstance(left := first.args.get("this"), exp.Expr):
         if CHAIN_POSITION.is_on(first):
             return CHAIN_POSITION.get(first)
         # The leftmost operand comes first.  Walking the whole of a long chain, for each of its operators, would take seconds.
-        first = first.this
+        first = left
+    # Most nodes begin with a name or a literal.
+    if type(first) in _NAMED and not START.is_on(first):
+        parts = first.args
+        token = parts.get("catalog") or parts.get("db") or parts.get("table") or parts.get("this")
+    else:
+        token = first
+    if token is not None and type(token) in _TOKENS and (start := START.get(token)) is not None:
+        return start + 1
     names = first.parts if isinstance(first, exp.Column) and not START.is_on(first) else None
     if names and (position := own_position(names[0])) is not None:
         return position

@@ -20,7 +20,6 @@ import msgspec
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.effects import catalog_change
-from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import Effects, WholeQuery
@@ -40,6 +39,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.rights import acting_role
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.cursors.statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
 from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, SqlError, UndefinedParameterError
@@ -397,7 +397,9 @@ def make_plan(session: SessionState, statement: ParsedStatement, parameters: Seq
     if statement.literals is not None and not isinstance(plan, QueryPlan):
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converter = parameter_converter(types, binder)
-    modes = table_modes(bound, recording.named_tables, names_of(catalog, session))
+    # The plan does not depend on the look-ups for its locks.
+    unrecorded = Names(catalog, binder.database.database_id, binder.database.name, binder.names.path)
+    modes = table_modes(bound, recording.named_tables, unrecorded)
     plan = with_partition_changes(plan, bound, [table for table, mode in modes if mode > LockMode.ROW_EXCLUSIVE], binder)
     # Schema changes are not cached, and look up most of their names only when they run.
     if is_shared:

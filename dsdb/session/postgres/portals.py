@@ -7,6 +7,7 @@ Not here: decoding its parameters (`parameters`).
 """
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from functools import lru_cache
 from typing import Any, TypeAlias
 
 import msgspec
@@ -49,9 +50,9 @@ RowForm: TypeAlias = tuple[bytes, tuple[Callable[[Any], bytes], ...], RowsEncode
 """How the rows of a result are sent: the message that describes their columns, an encoder for each column, and one for rows."""
 
 
-_FORMS_MAX = 1_024
-# The columns are identified by their tuple, because cached plans return the same one each time, and hashing it costs more than making the
-# form.  The entry keeps the tuple alive, so that no other tuple gets its id.
+_FORMS_MAX, _SHARED_FORMS_MAX = 1_024, 256
+# The columns are identified by their tuple, because cached plans return the same one each time, and hashing it for each run costs too
+# much.  The entry keeps the tuple alive, so that no other tuple gets its id.
 _forms: dict[tuple[int, tuple[bool, ...], RowSettings], tuple[Sequence[ResultColumn], RowForm]] = {}
 
 
@@ -59,9 +60,17 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], settings
     """Return the form of a result's rows.  binary: as `is_binary` reads it.  Raises ProgramLimitError, FeatureNotSupportedError."""
     if (cached := _forms.get(key := (id(columns), binary, settings))) is not None:
         return cached[1]
-    formats, encoding = settings
     if len(_forms) >= _FORMS_MAX:
         _forms.clear()
+    form = _shared_form(tuple(columns), binary, settings)
+    _forms[key] = (columns, form)
+    return form
+
+
+@lru_cache(_SHARED_FORMS_MAX)
+def _shared_form(columns: tuple[ResultColumn, ...], binary: tuple[bool, ...], settings: RowSettings) -> RowForm:
+    """Make a form.  An ORM asks for the same columns under many conditions."""
+    formats, encoding = settings
     are_binary = [is_binary(binary, at, len(columns)) for at in range(len(columns))]
     encoders = [encoder(column.type, formats, is_binary=is_so) for column, is_so in zip(columns, are_binary)]
     if encoding is not None:
@@ -71,9 +80,7 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], settings
         ]
     printers = [None if is_so else list_printer(column.type, formats) for column, is_so in zip(columns, are_binary)]
     description = describe_rows(columns, binary)
-    form = (description if encoding is None else for_client(description, encoding), tuple(encoders), rows_encoder(encoders, printers))
-    _forms[key] = (columns, form)
-    return form
+    return description if encoding is None else for_client(description, encoding), tuple(encoders), rows_encoder(encoders, printers)
 
 
 def slices_of(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:

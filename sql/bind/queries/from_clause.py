@@ -72,7 +72,18 @@ from dsdb.sql.functions.row_ids import ROW_ID
 from dsdb.sql.ir.properties import has_volatile, is_effect, is_same
 from dsdb.sql.ir.relational import CteReference, Derived, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import column_names, running_for
-from dsdb.sql.ir.scalars import Comparator, Scalar, call_by_key, conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.ir.scalars import (
+    AggregateCall,
+    Call,
+    Comparator,
+    Scalar,
+    call_by_key,
+    conjunction,
+    conjuncts_of,
+    constant,
+    constant_of,
+    is_constant,
+)
 from dsdb.sql.ir.scalars import column as column_node
 from dsdb.sql.parse.dialect.nodes import is_from_item
 from dsdb.sql.parse.parser import position_of
@@ -95,6 +106,9 @@ with deferrable_imports():
 
 _OPPOSITE_FORMATS = (Formats("Etc/GMT+12"), Formats("Etc/GMT-14", "escape", "German, DMY", "iso_8601", "0"))
 """Those of two sessions that never agree on the date."""
+
+NAMINGS_MAX = 4
+"""Sets of DuckDB names under which a table's columns are cached."""
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
@@ -265,19 +279,36 @@ def with_hidden(columns: Sequence[RelationColumn], table: TableDescriptor) -> tu
     return tuple([msgspec.structs.replace(each, name=hidden_name(own), hidden=False) for each, own in zip(columns, table.columns)])
 
 
+class _TableColumns:
+    """The columns of a table.  Many statements give them the same DuckDB names, such as all that name it first, and so share them."""
+
+    def __init__(self, table: TableDescriptor, *, is_in_c: bool = False) -> None:
+        self._unnamed = table_columns(table, is_in_c=is_in_c)
+        self._named: dict[str, tuple[RelationColumn, ...]] = {}
+        """By the first name."""
+
+    def named(self, names: Sequence[str]) -> tuple[RelationColumn, ...]:
+        """Return them with consecutive DuckDB names."""
+        if (columns := self._named.get(first := "".join(names[:1]))) is None:
+            columns = tuple([msgspec.structs.replace(each, duckdb_name=name) for each, name in zip(self._unnamed, names)])
+            if len(self._named) < NAMINGS_MAX:
+                self._named[first] = columns
+        return columns
+
+
 def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = False) -> BaseSource:
     """Make a new use of a table, with DuckDB names for all its columns.  is_only: without its partitions or children."""
     inherited = inheritance_tree(table, state.catalog) if table.child_generation and not is_only else None
     table = table if inherited is None else inherited.table
     if table.is_view or table.partition_key is not None or is_given(table) or is_virtual(table):
         # The texts of the catalogue keep their order in all databases.
-        unnamed, has_ids = table_columns(table, is_in_c=current_locale() is not None and is_virtual(table)), has_indexed_ids(table)
+        own, has_ids = _TableColumns(table, is_in_c=current_locale() is not None and is_virtual(table)), has_indexed_ids(table)
     else:
         rows = rows_of(table)
-        unnamed, has_ids = rows.memo(table_columns), rows.memo(has_indexed_ids)
-    positions = dict(zip(state.duckdb_names(len(unnamed)), itertools.count()))
-    columns = tuple([msgspec.structs.replace(each, duckdb_name=name) for each, name in zip(unnamed, positions)])
-    source = BaseSource(state.input_name(), table, positions)
+        own, has_ids = rows.memo(_TableColumns), rows.memo(has_indexed_ids)
+    names = state.duckdb_names(len(table.columns))
+    columns = own.named(names)
+    source = BaseSource(state.input_name(), table, dict(zip(names, itertools.count())))
     source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
     if inherited is not None:
         oid = columns[len(inherited.members[0].columns)]
@@ -553,12 +584,18 @@ def push_down(conditions: Sequence[Scalar], sources: Sequence[BaseSource]) -> li
     for condition in conditions:
         names = column_names([condition])
         holder = next((source for source in sources if names and names <= source.positions.keys()), None)
-        needs_gateway = any(isinstance(node, SubQuery) or is_effect(node) for node in own_nodes(condition))
-        if holder is None or needs_gateway or is_virtual(holder.table) or catalog_calls(condition) or not holder.takes(condition):
+        if holder is None or is_virtual(holder.table) or _needs_gateway(condition) or not holder.takes(condition):
             kept.append(condition)
         else:
             holder.add_filter(condition)
     return kept
+
+
+def _needs_gateway(condition: Scalar) -> bool:
+    nodes = own_nodes(condition)
+    if {Call, AggregateCall, SubQuery}.isdisjoint(map(type, nodes)):
+        return False
+    return SubQuery in map(type, nodes) or any(map(is_effect, nodes)) or bool(catalog_calls(condition))
 
 
 def _null_extended(relations: Sequence[Relation], is_null_extended: bool) -> tuple[Relation, ...]:

@@ -3,8 +3,6 @@
 Not here: evaluating LIMIT and OFFSET, which happens when the query runs (`dsdb.sql.plan.runs.stages`).
 """
 
-from dataclasses import replace
-
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.coerce import coerce, require_order
@@ -20,7 +18,7 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.ir.relational import Output, Select
+from dsdb.sql.ir.relational import Output, Select, replace
 from dsdb.sql.ir.rewriting import with_columns
 from dsdb.sql.ir.scalars import (
     Comparator,

@@ -12,7 +12,6 @@ Not here: the clauses of one SELECT (`select`), FROM (`from_clause`), stages (`d
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 import msgspec
 
@@ -51,6 +50,7 @@ from dsdb.sql.ir.relational import (
     SetOperator,
     ValuesList,
     filler,
+    replace,
 )
 from dsdb.sql.ir.rewriting import find_relations, with_columns
 from dsdb.sql.ir.scalars import (

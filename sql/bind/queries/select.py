@@ -10,7 +10,6 @@ Not here: set operations, VALUES, WITH (`query`).
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 
 import msgspec
 
@@ -38,15 +37,30 @@ from dsdb.sql.errors import (
     WindowingError,
 )
 from dsdb.sql.ir.properties import group_aggregates, has_set_calls, has_unseen_spellings, has_volatile, is_same, window_calls
-from dsdb.sql.ir.relational import GroupElement, GroupingKind, GroupingList, Item, Output, Select, SubQuery, filler, group_keys, own_nodes
+from dsdb.sql.ir.relational import (
+    GroupElement,
+    GroupingKind,
+    GroupingList,
+    Item,
+    Output,
+    Select,
+    SubQuery,
+    filler,
+    group_keys,
+    own_nodes,
+    replace,
+)
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import (
+    AggregateCall,
+    Call,
     ColumnRef,
     Comparator,
     Scalar,
     SortKey,
     case_of,
     column,
+    column_of,
     conjunction,
     conjuncts_of,
     constant,
@@ -107,7 +121,9 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     body = Select((), item.tree, item.joins, where=conjunction(conditions))
     expressions = [found.bound for found in items] + sorted_values(orders) + distinct_on
     expressions += [having_bound] if having_bound is not None else []
-    is_grouped = select.args.get("group") or having_bound is not None or scope.aggregates or group_aggregates(*expressions)
+    classes = set(map(type, own_nodes(*expressions)))
+    has_aggregates = AggregateCall in classes and group_aggregates(*expressions)
+    is_grouped = select.args.get("group") or having_bound is not None or scope.aggregates or has_aggregates
     if is_grouped:
         grouping = _grouping(state, select, scope, items)
         if grouping.computed:
@@ -123,7 +139,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         scope.aggregates = {name: grouper.rewrite_aggregate(aggregate) for name, aggregate in scope.aggregates.items()}
         body = replace(body, group=tuple(grouping.elements), having=having_bound)
     body = _with_outputs(state, body, select, items, orders, distinct_on)
-    has_sets = has_set_calls([*body.values, *sorted_values(orders), *distinct_on])
+    has_sets = Call in classes and has_set_calls([*body.values, *sorted_values(orders), *distinct_on])
     if scope.aggregates or (is_grouped and (has_sets or _has_reduction(body) or _may_pass_spellings(body))):
         body = lift_above_groups(body, scope, state.duckdb_name, state.query_name())
     if has_sets:
@@ -133,7 +149,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     body = with_limits(state, body, select, environment)
     if select.args.get("locks"):
         body = bind_locks(state, select, body, scope)
-    passes = not (has_sets or is_grouped or body.is_distinct or body.counts or window_calls(*body.results))
+    passes = not (has_sets or is_grouped or body.is_distinct or body.counts or (AggregateCall in classes and window_calls(*body.results)))
     filterable = [_pushdown_source(source, items) for source in item.filterable] if passes else []
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
 
@@ -283,7 +299,9 @@ def _output(item: _Item) -> Scalar:
 
 def _matched(node: Scalar, items: Sequence[_Item]) -> Scalar:
     """Return the output column that has the same expression, or the expression itself."""
-    item = next((item for item in items if is_same(item.bound, node)), None)
+    # Only a column is the same as a column.
+    alike = [item for item in items if column_of(item.bound) == node.name] if isinstance(node, ColumnRef) else items
+    item = next((item for item in alike if is_same(item.bound, node)), None)
     return _output(item) if item is not None else node
 
 
@@ -396,7 +414,7 @@ def _with_outputs(
         distinct_on = [_sort_key(key, items) for key in distinct_on]
         orders = [order.of(_sort_key(order.value, items)) for order in orders]
     # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
-    is_implied = not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
+    is_implied = bool(distinct_on) and not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
     implied = [ordered(None, require_equality(key)) for key in distinct_on] if is_implied else []
     for item in items if distinct is not None and not distinct_on else ():
         require_equality(item.bound)

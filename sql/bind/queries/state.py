@@ -8,7 +8,6 @@ Invariants:
 import enum
 import itertools
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 
 import msgspec
 
@@ -35,7 +34,7 @@ from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_tabl
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.functions.row_ids import ROW_ID
 from dsdb.sql.ir.properties import group_aggregates
-from dsdb.sql.ir.relational import Derived, Item, Output, Query, Select, SubQuery, SubQueryKind, filler, own_nodes, sub_query
+from dsdb.sql.ir.relational import Derived, Item, Output, Query, Select, SubQuery, SubQueryKind, filler, own_nodes, replace, sub_query
 from dsdb.sql.ir.scalars import And, Call, Scalar, coalesce_of, conjunction, conjuncts_of, connected
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find_all

@@ -32,7 +32,7 @@ from dsdb.sql.functions.sessions.effects import LARGE_OBJECT_FUNCTIONS
 from dsdb.sql.ir.properties import with_reducing_nodes
 from dsdb.sql.ir.relational import Modify, Query, Select
 from dsdb.sql.ir.rewriting import column_names, nodes_in, relations_in, with_children
-from dsdb.sql.ir.scalars import Call, Scalar, constant
+from dsdb.sql.ir.scalars import Call, ColumnRef, Scalar, constant
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.sqlglot_copy import exp
@@ -144,8 +144,13 @@ def check_reads(state: QueryState, bound: BoundQuery) -> None:
 
 def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
     """Complete a bound query, and record the columns on which its plans depend."""
-    bound = BoundQuery(tree=with_children(bound.tree, lift_policy_queries(state)), columns=bound.columns)
-    used = used_columns(state, bound) | column_names([source.policy for source in state.sources if source.policy is not None])
+    if any(source.policy is not None for source in state.sources):
+        bound = BoundQuery(tree=with_children(bound.tree, lift_policy_queries(state)), columns=bound.columns)
+    nodes = nodes_in(bound.tree)
+    for source in state.sources:
+        for scalar in source.scalars():
+            nodes += nodes_in(scalar)
+    used = {node.name for node in nodes if type(node) is ColumnRef}
     for source in state.sources:
         read = [position for name, position in source.positions.items() if name in used]
         record_columns(state.catalog, source.table, [*read, *source.virtual.values()] if source.virtual else read)
@@ -157,31 +162,39 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
         columns=columns,
         sources=tuple(state.sources),
         names=state.user_names,
-        effects=_effects(state, bound),
+        effects=_effects(state, bound.tree, nodes),
         computed=tuple(state.computed or ()),
     )
 
 
-_precision_of = attrgetter("type.precision")
+_precision_of, _is_checked = attrgetter("type.precision"), attrgetter("is_checked")
 
 
-def _effects(state: QueryState, bound: BoundQuery) -> Effects:
-    scalars = [*(state.computed or ()), *(each for source in state.sources for each in source.scalars())]
-    nodes = with_reducing_nodes([*nodes_in(bound.tree), *(node for scalar in scalars for node in nodes_in(scalar))])
-    calls = [node.overload for node in nodes if isinstance(node, Call)]
-    built_in = [large_objects.ROUTINE] * any(call.name in LARGE_OBJECT_FUNCTIONS for call in calls)
-    relations = relations_in(bound.tree)
-    return Effects(
+def _effects(state: QueryState, tree: Query, nodes: list[Scalar]) -> Effects:
+    """nodes: those of all scalars in the tree and its tables."""
+    for scalar in state.computed or ():
+        nodes += nodes_in(scalar)
+    nodes, relations = with_reducing_nodes(nodes), relations_in(tree)
+    effects = Effects(
         reads=tuple([source.table for source in state.sources]),
         writes=Modify in map(type, relations),
         locks=any(each.locks for each in relations if isinstance(each, Select)),
-        calls=frozenset(call.name for call in calls),
-        calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
-        has_volatile=Volatility.VOLATILE in [call.volatility for call in calls],
-        routines=(*[node.routine for node in nodes if isinstance(node, Call) and node.routine is not None], *built_in),
-        has_routines=bool(state.context.called or built_in),
-        has_domains=True in [node.is_checked for node in nodes],
+        has_routines=bool(state.context.called),
+        has_domains=any(map(_is_checked, nodes)),
         has_capped_numerics=any(map(_precision_of, nodes)) and any(may_overflow(node) for node in nodes if node.operands),
+    )
+    if not (calls := [node for node in nodes if isinstance(node, Call)]):
+        return effects
+    names = frozenset([call.name for call in calls])
+    built_in = [] if names.isdisjoint(LARGE_OBJECT_FUNCTIONS) else [large_objects.ROUTINE]
+    volatile = [call.overload for call in calls if call.overload.volatility is Volatility.VOLATILE]
+    return msgspec.structs.replace(
+        effects,
+        calls=names,
+        calls_with_effect=any(overload.has_effect for overload in volatile),
+        has_volatile=bool(volatile),
+        routines=(*[call.routine for call in calls if call.routine is not None], *built_in),
+        has_routines=effects.has_routines or bool(built_in),
     )
 
 

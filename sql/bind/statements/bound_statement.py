@@ -131,10 +131,10 @@ BoundStatement: TypeAlias = (
 def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> BoundStatement:
     """Bind a statement.  Raises SqlErrors about it."""
     tree = statement.tree
+    if isinstance(tree, exp.Expr):
+        return _bind_tree(statement, tree, binder)
     _check_named_objects(tree, binder)
     match tree:
-        case exp.Expr():
-            return _bind_tree(statement, tree, binder)
         case CreateTableStatement():
             with binder.formats():
                 return bind_create_table(tree, binder)

@@ -6,7 +6,6 @@ Not here: ON CONFLICT (`conflicts`).
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -25,7 +24,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.ir.relational import Query, ValuesList
+from dsdb.sql.ir.relational import Query, ValuesList, replace
 from dsdb.sql.ir.scalars import Scalar, column
 from dsdb.sql.parse.dialect.nodes import OverridingInsert
 from dsdb.sql.parse.parser import position_of

@@ -198,8 +198,10 @@ class Operands:
         """Return the positions of some scalars, which may use the columns of earlier ones."""
         positions, computed = positions_of(self.columns), [node for node in scalars if not isinstance(node, ColumnRef)]
         numbers = range(len(self.columns), len(self.columns) + len(computed))
-        self._steps.append((step := Compute(computed, [f"placed {at}" for at in numbers], keeps_row=True), self.columns))
-        self.columns, unused = (*self.columns, *step.columns), iter(numbers)
+        if computed:
+            self._steps.append((step := Compute(computed, [f"placed {at}" for at in numbers], keeps_row=True), self.columns))
+            self.columns = (*self.columns, *step.columns)
+        unused = iter(numbers)
         return [positions[node.name] if isinstance(node, ColumnRef) else next(unused) for node in scalars]
 
     def write(self, pipeline: Pipeline, flow: Flow) -> None:
@@ -276,6 +278,9 @@ def write_filter(filter_: Filter, pipeline: Pipeline, flow: Flow) -> None:
 def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:
     """Write a projection."""
     columns, source = project.source.columns, pipeline.source
+    if {ColumnRef}.issuperset(map(type, project.values)):
+        pipeline.write(project.source, through(project_step(project), columns, pipeline, flow))
+        return
     if not all(isinstance(node, ColumnRef) or is_immediate(node) for node in project.values):
         write_read_ahead(project, pipeline)
     if not may_lengthen(project.values):

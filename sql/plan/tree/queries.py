@@ -5,7 +5,6 @@ it.  If the row executor can run such a part too, both plans stand below an `Ada
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from itertools import filterfalse
 from typing import NamedTuple, assert_never
@@ -31,6 +30,7 @@ from dsdb.sql.ir.relational import (
     SetOperator,
     TableInput,
     ValuesList,
+    replace,
 )
 from dsdb.sql.ir.rewriting import find_relations, relations_in, with_columns
 from dsdb.sql.ir.scalars import Cast, CellValue, ColumnRef, Constant, Parameter, column_for, column_of, with_sorted_values

@@ -14,11 +14,10 @@ Invariants:
 """
 
 from collections.abc import Sequence, Set
-from dataclasses import replace
 from typing import NamedTuple
 
 from dsdb.sql.ir.properties import has_volatile, is_grouped, is_volatile, needs_guard
-from dsdb.sql.ir.relational import Derived, Item, Output, Quantified, Query, Select, SubQuery, SubQueryKind, TableInput, own_nodes
+from dsdb.sql.ir.relational import Derived, Item, Output, Quantified, Query, Select, SubQuery, SubQueryKind, TableInput, own_nodes, replace
 from dsdb.sql.ir.rewriting import column_names, find_relations, has_query, rewritten
 from dsdb.sql.ir.scalars import (
     Call,

@@ -243,6 +243,12 @@ class SessionState:
         self.prepared[name] = statement
         self.preparations += 1
 
+    def __copy__(self) -> "SessionState":
+        """Each plan has a copy, and the general one takes ten times as long."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self))
+        return other
+
     def forget_statement(self) -> None:
         """Let go of the running statement's rows and transaction, in a copy that a cached plan keeps for its user and settings."""
         self.inputs, self.next_runs, self.transaction, self.statement_txn = NO_INPUTS, (), None, None
