@@ -120,6 +120,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """DuckDB's function to call if an argument or the result is a DECIMAL without precision; usually `evaluate` as a Python UDF."""
     is_udf: bool = False
     """Whether its format string is only the call of a Python UDF."""
+    only_searches: bool = False
+    """Whether it searches a long operand for a few words, and does not decode it.  That takes some nanoseconds for each byte."""
     calls_udf: bool = False
     """Whether its format string calls a Python UDF for some values, or for all."""
     may_be_slow: bool = False

@@ -6,6 +6,8 @@ its own operands.  Once a statement has made long values, it is heavy, and its o
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
+from itertools import chain
+from operator import itemgetter
 from typing import Any, TypeAlias
 
 from dsdb.large_imports import deferrable_imports
@@ -28,6 +30,8 @@ WIDE_BYTES = 512
 """A constant of this size takes much memory if each row of a batch gets a copy."""
 MATCHED_BYTES_MAX = 1 << 10
 """Texts in which the event loop finds all matches of a pattern.  Each match takes some 10 µs."""
+SEARCHED_BYTES_MAX = 8 * BYTES_MAX
+"""Documents of a batch in which the event loop searches for words, in about a millisecond.  A thread would take as long to begin."""
 ITEM_BYTES = 16
 """Memory that is assumed for an item of an array."""
 _BYTES_EACH: dict[type, int] = {str: 1, bytes: 1, tuple: ITEM_BYTES}
@@ -56,12 +60,16 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
     if constants > bytes_max or may_lengthen(scalars) or any(call.overload.may_be_slow for call in slow):
         return lambda rows, values: True
     columns, parameters = _places(parts, positions)
+    batch_bytes_max = SEARCHED_BYTES_MAX if all(call.overload.only_searches for call in slow) else bytes_max
 
     def is_long(rows: Sequence[Row], values: Sequence[Datum]) -> bool:
         if any(_backtracks(values[at]) for at in pattern_parameters) or any(_backtracks(row[at]) for at in pattern_columns for row in rows):
             return True
         fixed = constants + _size([values[at] for at in parameters])
-        return len(rows) * fixed + _size([row[at] for row in rows for at in columns]) > bytes_max
+        # A single document and a fixed query keep the lower limit, because the work grows with the product of their sizes.
+        sizes = [_sizes([*map(itemgetter(at), rows)]) for at in columns]
+        total, largest = len(rows) * fixed + sum(map(sum, sizes)), max(chain(*sizes), default=0)
+        return total > batch_bytes_max or max(largest, len(rows) * fixed) > bytes_max
 
     return is_long
 
@@ -142,6 +150,13 @@ def counted_rows(work: Work, items: Sequence[Any], values: Sequence[Datum]) -> S
                 made.append(row)
                 size += max(_size(row) - _size(item if isinstance(item, tuple) else (item,)), 0)
     return made
+
+
+def _sizes(values: Sequence[Any]) -> list[int]:
+    """Return the rough number of bytes of each value of a column."""
+    if {str, bytes}.issuperset(map(type, values)):
+        return [*map(len, values)]
+    return [len(value) * factor for value in values if value is not None and (factor := _BYTES_EACH.get(type(value)))]
 
 
 def _size(values: Sequence[Any]) -> int:

@@ -187,12 +187,13 @@ def _text_matches(text: str, query: str, configuration: str) -> bool:
 
 
 for _name in ("@@", "@@@"):
-    define(f"{_name}(tsvector, tsquery) -> bool", duckdb="{udf}", evaluate=_matches, on_columns=_match_columns)
+    define(f"{_name}(tsvector, tsquery) -> bool", duckdb="{udf}", evaluate=_matches, on_columns=_match_columns, only_searches=True)
     define(
         f"{_name}(tsquery, tsvector) -> bool",
         duckdb="{udf}",
         evaluate=lambda query, document: _matches(document, query),
         on_columns=lambda queries, documents: _match_columns(documents, queries),
+        only_searches=True,
     )
 define_with_default("@@(text, tsquery) -> bool", evaluate=_text_matches)
 define_with_default(

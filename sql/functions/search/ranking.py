@@ -84,7 +84,7 @@ def _rank(weights: Sequence[float], document: str, value: str, method: int = 0) 
     if needs_all:
         rank = _by_nearness(weights, [[places_of(text) or _UNKNOWN_PLACES for text in find(document)] for find in finders])
     else:
-        found = [text for find in finders for text in find(document)]
+        found = finders[0](document) if len(finders) == 1 else [text for find in finders for text in find(document)]
         letters = " ".join(found).translate(_WITHOUT_DIGITS)
         by_number = _cached_by_number if len(letters) <= _CACHED_CHARS_MAX else _by_number
         rank = by_number(weights, letters, len(finders)) if found else 0.0
@@ -193,5 +193,7 @@ def _with_weights(rank: Callable[..., float]) -> Callable[..., float]:
 
 
 for (_name, _function), _more in product((("ts_rank", _rank), ("ts_rank_cd", _cover_density)), ("", ", int4")):
-    define(f"{_name}(tsvector, tsquery{_more}) -> float4", duckdb="{udf}", evaluate=partial(_function, _DEFAULT_WEIGHTS))
-    define(f"{_name}(float4[], tsvector, tsquery{_more}) -> float4", duckdb="{udf}", evaluate=_with_weights(_function))
+    # Cover density and normalization decode the whole document.
+    _define = partial(define, duckdb="{udf}", only_searches=_function is _rank and not _more)
+    _define(f"{_name}(tsvector, tsquery{_more}) -> float4", evaluate=partial(_function, _DEFAULT_WEIGHTS))
+    _define(f"{_name}(float4[], tsvector, tsquery{_more}) -> float4", evaluate=_with_weights(_function))
