@@ -45,7 +45,6 @@ _NEEDS_NO_MASK = re.compile(r"""(?:[^'"$/&\-]++|"[^"]++"|(?<!\w)''(?!\s*')|\$(?=
 """The text of most fingerprints: it has no comments, and only plain names and empty strings.  Masking the names of an ORM takes long."""
 _LIST = re.compile(r"\?(?:\s*,\s*\?)+")
 _ROWS = re.compile(r"(\((?:\?|\?, …)\))(?:\s*,\s*\((?:\?|\?, …)\))+")
-_SPACE = re.compile(r"\s+")
 
 
 def form_of(text: str) -> str:
@@ -75,7 +74,7 @@ def _without_constants(text: str) -> str:
     words = shown if _NEEDS_NO_MASK.fullmatch(shown) else masked(shown)
     found = _CONSTANT.sub(lambda match: text[match.start() : match.end()] if match["kept"] else "?", words)
     found = _ROWS.sub(r"\1, …", _LIST.sub("?, …", found))
-    return _SPACE.sub(" ", found).strip().rstrip(";")
+    return " ".join(found.split()).rstrip(";")
 
 
 def _example_of(text: str, parameters: Sequence[Parameter]) -> tuple[str, str] | None:

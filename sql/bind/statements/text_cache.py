@@ -20,6 +20,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
 from dsdb.sql.resources.sized_cache import DropNotice, UsageCache
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
 from dsdb.sql.text.comments import Commented
 from dsdb.sql.text.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, offsets_of, scan
 from dsdb.sqlglot_copy import exp
@@ -41,11 +42,18 @@ class Template(NamedTuple):
     fixed: tuple[int, ...]
 
 
+class FirstText(NamedTuple):
+    """Stands for the template of a short text until a second text of its fingerprint comes, which for many never happens."""
+
+    text: str
+    statements: tuple[ParsedStatement, ...]
+
+
 class ParsedText(NamedTuple):
     """The statements of a text, and the template for other texts of its fingerprint, if they can have one."""
 
     statements: tuple[ParsedStatement, ...]
-    template: Template | None
+    template: Template | FirstText | None
 
 
 class TextCache:
@@ -54,7 +62,7 @@ class TextCache:
     def __init__(self, scale: int = 1) -> None:
         """scale: multiplies the limits."""
         self._texts = UsageCache[tuple[ParsedStatement, ...]](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
-        self._templates = UsageCache[Template](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
+        self._templates = UsageCache[Template | FirstText](bytes_max=scale * TEXTS_BYTES_MAX, entries_max=scale * TEXTS_MAX)
         """By fingerprint.  One with fixed literals is also there by its fingerprint and those."""
 
     def get(self, text: str) -> tuple[ParsedStatement, ...] | None:
@@ -68,21 +76,28 @@ class TextCache:
         if all(map(is_cached, statements)):
             self._texts.keep(text, statements, size)
         if template is not None:
-            fingerprint, texts = scan(text)
-            self._templates.keep(fingerprint, template, size)
-            if template.fixed:
-                self._templates.keep((fingerprint, *[texts[at] for at in template.fixed]), template, size)
+            self._keep_template(text, template)
         return statements
+
+    def _keep_template(self, text: str, template: Template | FirstText) -> None:
+        (fingerprint, texts), size = scan(text), len(text) * TREE_BYTES_PER_CHAR
+        self._templates.keep(fingerprint, template, size)
+        if isinstance(template, Template) and template.fixed:
+            self._templates.keep((fingerprint, *[texts[at] for at in template.fixed]), template, size)
 
     def _by_fingerprint(self, text: str) -> tuple[ParsedStatement, ...] | None:
         if len(text) > SCANNED_CHARS_MAX or "\0" in text:
             return None
         fingerprint, texts = scan(text)
         template = self._templates.get(fingerprint)
+        if isinstance(template, FirstText):
+            first, template = template.text, _template(*template)
+            if template is not None:
+                self._keep_template(first, template)
         if template is not None and template.fixed:
             fixed = template.fixed
             template = self._templates.get((fingerprint, *[texts[at] for at in fixed]))
-            template = template if template is not None and template.fixed == fixed else None
+            template = template if isinstance(template, Template) and template.fixed == fixed else None
         if template is None:
             return None
         statements = list(template.statements)
@@ -110,7 +125,7 @@ def parse_text(text: str) -> ParsedText:
         general = statements if not any(statement.cell_rows for statement in statements) else tuple(parse_general(text))
     except SqlError:
         return ParsedText(statements, None)  # the binder reports the error of a cell
-    return ParsedText(statements, _template(text, general))
+    return ParsedText(statements, FirstText(text, general) if len(text) <= SYNCHRONOUS_CHARS_MAX else _template(text, general))
 
 
 def _with_drop_notice(statement: ParsedStatement) -> ParsedStatement:

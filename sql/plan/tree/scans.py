@@ -320,11 +320,7 @@ class _TableReads:
         conditions = access.residual if index is None or is_covering else index.row_conditions
         positions = index.columns if index is not None and is_covering else source.positions
         stored, needed = access.table if is_covering else source.table, self._needed | column_names(conditions)
-        names, wanted = [""] * len(stored.columns), set[int]()
-        for name, position in positions.items():
-            names[position] = name
-            if name in needed:
-                wanted.add(position)
+        names = dict(zip(positions.values(), positions))
         looked_up, on_entries = 0.0, []
         if index is not None and not is_covering:
             on_entries = [each for each in access.residual if column_names([each]).issubset(index.columns) and is_harmless(each)]
@@ -341,9 +337,9 @@ class _TableReads:
         share = min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0
         row_key = index.row_key if index is not None and is_covering else rows_of(stored).key_positions
         return Scan(
-            columns=tuple(names),
+            columns=tuple(map(names.get, range(len(stored.columns)), itertools.repeat(""))),
             # Row locks find a row by its key.
-            wanted=frozenset([*row_key, *wanted]),
+            wanted=frozenset([*row_key, *map(positions.__getitem__, needed & positions.keys())]),
             estimate=Estimate(rows, startup + cost, startup, access.is_single),
             input_name=source.input_name,
             table=source.table,
