@@ -51,7 +51,7 @@ from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.type_names import type_from
-from dsdb.sql.resources.context_values import ContextValues
+from dsdb.sql.functions.formats import ContextValues
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.array_format import text_of_items

@@ -43,7 +43,7 @@ from dsdb.sql.ir.scalars import (
     negated,
     null_test,
 )
-from dsdb.sql.resources.context_values import ContextValues
+from dsdb.sql.functions.formats import ContextValues
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 
