@@ -9,9 +9,9 @@ from typing import TypeAlias
 
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.ir.properties import has_effects, has_volatile, reads_session
-from dsdb.sql.ir.relational import Block, CommonTable, Item, Relational, Select, TableInput, own_nodes
-from dsdb.sql.ir.rewriting import Tree, columns_in, find_relations
+from dsdb.sql.ir.properties import has_effects, has_volatile, needs_guard, reads_session
+from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Item, Relational, Select, TableInput, own_nodes
+from dsdb.sql.ir.rewriting import Tree, columns_in, find_relations, relations_in
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of, constant
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.resources.sized_cache import cached_property
@@ -76,6 +76,15 @@ class Context:
     def must_run_once(self, tree: Relational) -> bool:
         """Tell whether a tree has effects or volatile calls, also in the conditions that were pushed down to its tables."""
         return any(has_volatile(each) or has_effects(each) for each in self._with_filters(tree))
+
+    def reaches_effects(self, tree: Relational) -> bool:
+        """Tell whether a tree must run once, or reads a query of WITH that must.  Such a query computes only the rows that are read."""
+        return any(each.target in self.materialised for each in find_relations(tree, CteReference)) or self.must_run_once(tree)
+
+    def needs_guard(self, tree: Relational) -> bool:
+        """Tell whether a tree may well fail if it reads other rows, or joins them in another order."""
+        filters = [each for table in find_relations(tree, TableInput) for each in self.sources[table.name].conditions()]
+        return any(map(needs_guard, [*filters, *[each for node in relations_in(tree) for each in node.scalars()]]))
 
     def has_volatile(self, tree: Relational) -> bool:
         """Tell the same of volatile calls and locks alone."""

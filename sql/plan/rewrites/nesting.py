@@ -68,8 +68,7 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
         return Derived(Select(tuple(outputs) or filler(f"in_{each.name}"), rows), each.name)
 
     for cte in node.ctes:
-        reads_materialised = any(each.target in context.materialised for each in find_relations(cte, CteReference))
-        if reads_materialised or context.must_run_once(cte):
+        if context.reaches_effects(cte):
             context.materialised.add(cte.name)
         elif not (cte.recursion or cte.is_materialized) and context.types.keys() >= set(cte.query.columns):
             # The binder repeats some scalars with their sub-queries.  Such a use stands in several places under one name.

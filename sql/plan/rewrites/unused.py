@@ -98,7 +98,7 @@ def _is_one_group(select: Select, context: Context) -> bool:
     if select.group or select.having or select.ctes or not (aggregates := group_aggregates(*select.results)):
         return False
     # An aggregate of outer columns belongs to the outer query.
-    return column_names(aggregates).issubset(select.item_columns) and not context.must_run_once(select)
+    return column_names(aggregates).issubset(select.item_columns) and not context.reaches_effects(select)
 
 
 def _only_existence(select: Select, context: Context) -> Select:
@@ -214,16 +214,19 @@ def remove_unused_matches(node: Relational, context: Context) -> Relational:
     select = node
     for at in reversed(range(len(node.joins))):
         select = _with_exists(select, at, context) or select
-    return node if select is node or context.must_run_once(node) else select
+    # The join may be the guard of a condition, and EXISTS may be tested after that.
+    return node if select is node or context.reaches_effects(node) or context.needs_guard(node.only_rows(())) else select
 
 
 def _ignores_repeats(select: Select) -> bool:
     """Tell whether a SELECT gives the same result however often its FROM has each row."""
     if not is_grouped(select):
         return select.is_distinct and not window_calls(*select.results)
-    # A sub-query may have further aggregates of these groups.
+    # A sub-query may have further aggregates of these groups, and an aggregate of outer columns belongs to the outer query.
     calls = group_aggregates(*select.results)
-    return not has_query(*select.results) and all(call.name in ("min", "max") and not call.reduction for call in calls)
+    if has_query(*select.results) or not column_names(calls).issubset(select.item_columns):
+        return False
+    return all(call.name in ("min", "max") and not call.reduction for call in calls)
 
 
 def _with_exists(select: Select, at: int, context: Context) -> Select | None:
@@ -303,7 +306,7 @@ def remove_unused_orders(node: Relational, context: Context) -> Relational:
     for at, (item, side, _) in enumerate(node.joins, 1):
         if side is JoinSide.INNER and isinstance(item, Derived) and isinstance(query := item.query, Select) and query.order:
             rows = replace(query, order=(), limit=None)
-            if rows.is_plain and not context.must_run_once(query) and _is_unseen(query, node, context):
+            if rows.is_plain and not context.reaches_effects(query) and _is_unseen(query, node, context):
                 items[at] = replace(item, query=rows)
     return node if all(new is old for new, old in zip(items, node.items)) else node.with_items(items)
 
@@ -366,11 +369,11 @@ def remove_unused_columns(node: Relational, context: Context) -> Relational:
 
 def _in_any_order(query: Query, context: Context) -> Query:
     """Return a query that gives as many rows as another, without sorting them."""
-    if not isinstance(query, Select) or not query.order or query.distinct_on or query.locks or context.must_run_once(query):
+    if not isinstance(query, Select) or not query.order or query.distinct_on or context.reaches_effects(query):
         return query
     # An aggregate or a set-returning call in ORDER BY changes the number of rows.
     are_columns = all(column_of(key.value) for key in written_order(query))
-    return replace(query, order=()) if are_columns else query
+    return replace(query, order=()) if are_columns and not context.needs_guard(query) else query
 
 
 def _with_only(query: Query, wanted: Mapping[str, Scalar]) -> Query:

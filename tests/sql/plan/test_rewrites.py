@@ -307,6 +307,35 @@ TRAPS = [
     "SELECT DISTINCT (SELECT count(u.id)) FROM users u JOIN posts p ON p.tenant = u.tenant",
     "SELECT DISTINCT count(*) OVER () FROM users u JOIN posts p ON p.tenant = u.tenant",
     "SELECT u.id FROM users u JOIN posts p ON p.author = u.id GROUP BY u.id HAVING count(*) > 2",
+    "SELECT ARRAY(SELECT max(t.id) FROM users u JOIN posts p ON p.tenant = u.tenant WHERE u.id = 1) FROM tasks t",
+    *[
+        f"SELECT {outputs} FROM users u JOIN posts p ON p.tenant = u.tenant {clauses}"
+        for outputs, clauses in [
+            ("DISTINCT ON (u.tenant) u.id", "ORDER BY u.tenant, u.id"),
+            ("DISTINCT u.tenant, u.id", "ORDER BY 1 OFFSET 5 FETCH FIRST 2 ROWS WITH TIES"),
+            ("DISTINCT generate_series(1, u.tenant)", "ORDER BY 1 OFFSET 1"),
+            ("DISTINCT 1 / (u.id % 4)", ""),
+            ("DISTINCT u.id, t.id", "AND u.id > 5 FULL JOIN tasks t ON t.id = u.id"),
+            ("DISTINCT u.id, n", ", generate_series(1, p.stars) n"),
+            ("max(u.id) FILTER (WHERE p.stars = 9)", ""),
+            ("u.tenant, rank() OVER (ORDER BY count(*))", "WHERE u.id < 19 GROUP BY 1"),
+        ]
+    ],
+    # Rows that are only counted.
+    *[
+        f"SELECT count(*) FROM (SELECT {rows}) v"
+        for rows in [
+            "* FROM posts ORDER BY stars OFFSET 11 FETCH FIRST 2 ROWS WITH TIES",
+            "* FROM posts ORDER BY stars OFFSET 55 LIMIT 9",
+            "DISTINCT ON (stars) * FROM posts ORDER BY stars, id LIMIT 9",
+            "generate_series(1, stars) FROM posts ORDER BY stars OFFSET 100",
+            "id FROM posts ORDER BY generate_series(1, stars) OFFSET 3",
+            "1 FROM posts ORDER BY count(*) LIMIT 9",
+            "* FROM (SELECT * FROM posts ORDER BY stars DESC LIMIT 13) a WHERE stars = 4 ORDER BY id",
+        ]
+    ],
+    "SELECT count(*) FROM users FULL JOIN (SELECT author FROM posts ORDER BY author DESC LIMIT 3) v ON false",
+    "SELECT count(*) FROM (SELECT id FROM posts ORDER BY id DESC LIMIT 3) v, generate_series(1, v.id)",
     # NULLs that a partial index lacks.
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",
@@ -370,6 +399,34 @@ def test_a_contradiction_holds_only_for_its_parameters():
     runs = [f"EXECUTE counted({values})" for values in ("3, 1, 2", "1, 3, 4", "1, 3, 3", "NULL, 3, 3", "2, 2, 0", "3, 1, 2")]
     found = trio.run(outputs, "auto", [prepare, *runs])[1:]
     assert [int(each.splitlines()[-2]) for each in found] == [0, 1, 13, 0, 1, 0]
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT count(*) FROM (SELECT * FROM w ORDER BY id LIMIT 2) v",
+        "SELECT 1 FROM (SELECT count(*) FROM w) v",
+        "SELECT count(*) FROM (SELECT * FROM (SELECT id, nextval('numbers') FROM posts) s ORDER BY id % 2 LIMIT 2) v",
+    ],
+)
+def test_rows_with_effects_are_computed_although_nothing_uses_them(query):
+    statements = ["CREATE SEQUENCE numbers", f"WITH w AS (SELECT id, nextval('numbers') FROM posts) {query}", "SELECT lastval()"]
+    assert trio.run(outputs, "auto", statements)[-1].splitlines()[-2] == "60"
+
+
+def test_the_order_of_counted_rows_keeps_a_condition_from_failing():
+    [found] = trio.run(outputs, "auto", ["SELECT count(*) FROM (SELECT FROM posts WHERE 1 / (id - 1) >= 0 ORDER BY id DESC LIMIT 2) v"])
+    assert found.splitlines()[-2] == "2"
+
+
+def test_counted_rows_are_locked_in_their_order():
+    [plan] = trio.run(outputs, "auto", ["EXPLAIN SELECT 1 FROM (SELECT * FROM posts ORDER BY stars LIMIT 2) v FOR UPDATE"])
+    assert "Sort Key: posts.stars" in plan
+
+
+def test_a_join_that_may_guard_a_condition_stays():
+    query = "SELECT DISTINCT u.id FROM users u JOIN posts p ON p.tenant = u.tenant LEFT JOIN tasks t ON t.size = 3 / (u.id % 4)"
+    assert "EXISTS" not in trio.run(outputs, "engine", [f"EXPLAIN {query}"])[0]
 
 
 def test_a_bound_of_numbered_rows_may_become_negative_or_null():
