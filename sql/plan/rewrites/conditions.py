@@ -196,6 +196,32 @@ def order_conditions(node: Relational, context: Context) -> Relational:
     return context.with_conditions(node, ordered)
 
 
+def factor_disjunctions(node: Relational, context: Context) -> Relational:
+    """Take the conjuncts that all branches of an OR have out of it.  The rest may then be a list of values, or need no test at all.
+
+    WHERE (a = 1 AND b = 2) OR (a = 1 AND b = 3)     ─▶   WHERE a = 1 AND (b = 2 OR b = 3)
+    WHERE (a = 1 AND b = 2) OR a = 1                 ─▶   WHERE a = 1
+    """
+    return context.with_conditions(node, lambda conditions: [part for each in conditions for part in _factors(each)])
+
+
+def _factors(condition: Scalar) -> list[Scalar]:
+    if not 2 <= len(branches := disjuncts_of(condition)) <= BRANCHES_MAX:
+        return [condition]
+    parts = list(map(conjuncts_of, branches))
+    common = _common([list(filter(_is_plain, each)) for each in parts])
+    # The factors may move apart, so none may be the guard of another.
+    if not common or has_volatile(condition) or needs_guard(condition):
+        return [condition]
+    rests = [conjunction([part for part in each if part not in common]) for each in parts]
+    return common if None in rests else [*common, connected(Or, list(filter(None, rests)))]
+
+
+def _common(parts: Sequence[Sequence[Scalar]]) -> list[Scalar]:
+    """Return the conjuncts that all branches have."""
+    return [part for part in parts[0] if all(any(is_same(part, other, may_miss=True) for other in rest) for rest in parts[1:])]
+
+
 def derive_from_disjunctions(node: Relational, context: Context) -> Relational:
     """Add the conditions that follow from an OR and that can filter one item or join two.  The OR stays.
 
@@ -212,7 +238,7 @@ def _derived(condition: Scalar, items: Sequence[frozenset[str]]) -> Iterator[Sca
     if not 2 <= len(branches := disjuncts_of(condition)) <= BRANCHES_MAX:
         return
     parts = [[part for part in conjuncts_of(branch) if _is_plain(part)] for branch in branches]
-    common = [part for part in parts[0] if all(any(is_same(part, other, may_miss=True) for other in rest) for rest in parts[1:])]
+    common = _common(parts)
     yield from map(with_new_parts, common)
     count = sum(len(conjuncts_of(branch)) for branch in branches)
     for names in items:

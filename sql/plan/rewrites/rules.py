@@ -23,6 +23,7 @@ from dsdb.sql.ir.scalars import MIRRORED, AggregateCall, ColumnRef, Comparison, 
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.rewrites.conditions import (
     derive_from_disjunctions,
+    factor_disjunctions,
     fold_known_values,
     normalise_conditions,
     order_conditions,
@@ -75,6 +76,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     (fold_known_values, _CONDITIONS),
     # The later rules, and the constraints of spans, know only this form.
     (normalise_conditions, _CONDITIONS),
+    (factor_disjunctions, _CONDITIONS),
     (use_not_null, _FILTERS),
     # A branch that remains of an OR may be all that the next rules need.
     (rule_out_contradictions, _CONDITIONS),

@@ -138,6 +138,7 @@ EFFECTS = [
         "using posts_author_idx",
     ),
     ("imply_not_null", "engine", "SELECT t.id FROM users u JOIN tasks t ON t.owner = u.id", "tasks_owner_idx"),
+    ("factor_disjunctions", "rows", "SELECT id FROM posts WHERE (stars = 1 AND id > 7) OR stars = 1", "Filter: (stars = 1)"),
     ("imply_not_null", "engine", "SELECT name FROM users WHERE id IN (SELECT owner FROM tasks)", "tasks_owner_idx"),
     ("push_filters", "engine", "SELECT n FROM totals WHERE (author = 3 AND n > 1) OR (author = 4 AND n > 9)", "posts_author_idx"),
     (
@@ -336,6 +337,10 @@ TRAPS = [
     ],
     "SELECT count(*) FROM users FULL JOIN (SELECT author FROM posts ORDER BY author DESC LIMIT 3) v ON false",
     "SELECT count(*) FROM (SELECT id FROM posts ORDER BY id DESC LIMIT 3) v, generate_series(1, v.id)",
+    # Conjuncts that all branches have.
+    "SELECT id FROM posts WHERE (stars = 1 AND author > 7) OR (tenant = 2 AND stars = 1) OR (stars = 1 AND id < 9 AND tenant = 1)",
+    "SELECT id FROM posts WHERE (stars > 0 AND 10 / stars > 3) OR (stars > 2 AND 10 / stars > 3)",
+    "SELECT u.id, p.id FROM users u LEFT JOIN posts p ON (p.author = u.id AND u.is_active) OR (p.author = u.id AND p.stars = 1)",
     # NULLs that a partial index lacks.
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",

@@ -15,8 +15,8 @@ EXPLAIN (COSTS OFF) SELECT * FROM t WHERE ((a = 1 OR a > 18) AND v = 'x') OR ((a
 ---
 QUERY PLAN
 Index Scan using t_pkey on t
-  Index Cond: ((((a = 1) OR (a > 18)) AND (v = 'x'::text)) OR (((a = 1) OR (a > 18)) AND ((f)::double precision = '3'::double precision)))
-  Filter: ((((a = 1) OR (a > 18)) AND (v = 'x'::text)) OR (((a = 1) OR (a > 18)) AND ((f)::double precision = '3'::double precision)))
+  Index Cond: ((a = 1) OR (a > 18))
+  Filter: ((v = 'x'::text) OR ((f)::double precision = '3'::double precision))
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 
