@@ -8,9 +8,9 @@ from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped
+from dsdb.sql.ir.properties import has_effects, has_unseen_spellings, has_volatile, is_grouped
 from dsdb.sql.ir.relational import Compound, Derived, JoinSide, Relational, Select, SetOperator, TableInput, ValuesList
-from dsdb.sql.ir.rewriting import columns_in
+from dsdb.sql.ir.rewriting import column_names, columns_in, with_columns
 from dsdb.sql.ir.scalars import (
     MIRRORED,
     Cast,
@@ -28,7 +28,7 @@ from dsdb.sql.ir.scalars import (
     constant,
     disjuncts_of,
 )
-from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, preserved_items
+from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, have_one_equality, preserved_items
 from dsdb.sql.types.key_forms import keeps_order
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
@@ -66,6 +66,7 @@ def rule_out_contradictions(node: Relational, context: Context) -> Relational:
 
     WHERE a < $1 AND a > $2                                      ─▶   WHERE false       for runs in which $1 ≤ $2
     WHERE status = 'open' AND (status = 'lost' OR id = 7)        ─▶   WHERE status = 'open' AND id = 7
+    WHERE status = 'open' AND status LIKE 'f%'                   ─▶   WHERE false
     """
     node = context.with_conditions(node, partial(_possible, given=(), context=context))
     if not isinstance(node, Select) or node.where is None:
@@ -86,13 +87,35 @@ def _possible(conditions: list[Scalar], given: Sequence[_Test], context: Context
         if _contradict([test for test in tests if test.column == name], context) and not any(map(has_volatile, conditions)):
             return [constant(False, BOOL)]
     others = [each for each, test in zip(conditions, own) if test is None]
-    left = [_possible_branches(each, tests, context) for each in others]
+    left = [constant(False, BOOL) if _rejects_pinned(each, tests, context) else _possible_branches(each, tests, context) for each in others]
     if all(new is old for new, old in zip(left, others)):
         return conditions
     if any(map(_is_false, left)) and not any(map(has_volatile, conditions)):
         return [constant(False, BOOL)]
     # The tests come first, because they take over from a branch that was a guard: (a = 0 OR 1 / a > 1) AND a > 0.
     return [*[each for each, test in zip(conditions, own) if test], *[part for each in left for part in conjuncts_of(each)]]
+
+
+def _rejects_pinned(condition: Scalar, tests: Sequence[_Test], context: Context) -> bool:
+    """Tell whether a condition on one column fails for all values that a test allows in this run, and assume the same of later runs."""
+    pinning = [test for test in tests if test.comparator is Comparator.EQ and _gives_datums(test)]
+    names = column_names([condition]) if pinning else ()
+    pinned = next((test for test in pinning if names == {test.column[0]}), None)
+    if pinned is None or not context.knows(with_columns(condition, {pinned.column[0]: pinned.operands[0]})):
+        return False
+    passes, values = compile_scalar(condition, {pinned.column[0]: 0}), [compile_scalar(each, {}) for each in pinned.operands]
+
+    def rejects_all(parameters: Sequence[Datum]) -> bool:
+        return not any(passes((datum,), parameters) for value in values if (datum := value((), parameters)) is not None)
+
+    return context.assumptions.observe(rejects_all) is True
+
+
+def _gives_datums(test: _Test) -> bool:
+    """Tell whether the rows that equal an operand of a test have the very datum of that operand."""
+    type_ = test.subject.type
+    is_plain = isinstance(test.subject, ColumnRef) and not (type_.has_spellings or has_unseen_spellings(type_))
+    return is_plain and all(have_one_equality(type_, each.type) for each in test.operands)
 
 
 def _possible_branches(condition: Scalar, given: Sequence[_Test], context: Context) -> Scalar:

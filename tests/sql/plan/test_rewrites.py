@@ -138,6 +138,7 @@ EFFECTS = [
         "using posts_author_idx",
     ),
     ("imply_not_null", "engine", "SELECT t.id FROM users u JOIN tasks t ON t.owner = u.id", "tasks_owner_idx"),
+    ("rule_out_contradictions", "rows", "SELECT id FROM tasks WHERE state IN ('a', 'b') AND state ~ '^c'", "One-Time Filter: false"),
     ("factor_disjunctions", "rows", "SELECT id FROM posts WHERE (stars = 1 AND id > 7) OR stars = 1", "Filter: (stars = 1)"),
     ("imply_not_null", "engine", "SELECT name FROM users WHERE id IN (SELECT owner FROM tasks)", "tasks_owner_idx"),
     ("push_filters", "engine", "SELECT n FROM totals WHERE (author = 3 AND n > 1) OR (author = 4 AND n > 9)", "posts_author_idx"),
@@ -341,6 +342,9 @@ TRAPS = [
     "SELECT id FROM posts WHERE (stars = 1 AND author > 7) OR (tenant = 2 AND stars = 1) OR (stars = 1 AND id < 9 AND tenant = 1)",
     "SELECT id FROM posts WHERE (stars > 0 AND 10 / stars > 3) OR (stars > 2 AND 10 / stars > 3)",
     "SELECT u.id, p.id FROM users u LEFT JOIN posts p ON (p.author = u.id AND u.is_active) OR (p.author = u.id AND p.stars = 1)",
+    # Conditions on a pinned column.
+    "SELECT id FROM tasks WHERE state IN ('a', 'open', NULL) AND state ~ '^o'",
+    "SELECT id FROM users WHERE score = 1.0 AND score::text = '1.00'",
     # NULLs that a partial index lacks.
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",
@@ -432,6 +436,25 @@ def test_counted_rows_are_locked_in_their_order():
 def test_a_join_that_may_guard_a_condition_stays():
     query = "SELECT DISTINCT u.id FROM users u JOIN posts p ON p.tenant = u.tenant LEFT JOIN tasks t ON t.size = 3 / (u.id % 4)"
     assert "EXISTS" not in trio.run(outputs, "engine", [f"EXPLAIN {query}"])[0]
+
+
+def test_a_pinned_column_may_have_another_spelling():
+    cases = [
+        ("jsonb", "'1.00'", "'1'", "v::text = '1.00'"),
+        ("numeric[]", "'{1.00}'", "'{1}'", "v::text = '{1.00}'"),
+        ("bpchar", "'a '", "'a'", "octet_length(v) = 2"),
+        ("interval", "'30 days'", "'1 mon'", "v::text = '30 days'"),
+        ("float8", "'-0'", "0", "v::text = '-0'"),
+    ]
+    script = "CREATE TABLE t{0} (v {1}); INSERT INTO t{0} VALUES ({2}); SELECT count(*) FROM t{0} WHERE v = {3} AND {4}"
+    found = trio.run(outputs, "rows", [script.format(at, *case) for at, case in enumerate(cases)])
+    assert [each.splitlines()[-2] for each in found] == ["1"] * len(cases)
+
+
+def test_a_pinned_column_fails_a_condition_only_for_some_parameters():
+    prepare = "PREPARE counted AS SELECT count(*) FROM tasks WHERE state = $1 AND state LIKE $2"
+    runs = [f"EXECUTE counted({values})" for values in ("'open', 'd%'", "'done', 'd%'", "'done', 'o%'", "'open', 'o%'")]
+    assert [int(each.splitlines()[-2]) for each in trio.run(outputs, "auto", [prepare, *runs])[1:]] == [0, 14, 0, 13]
 
 
 def test_a_bound_of_numbered_rows_may_become_negative_or_null():
