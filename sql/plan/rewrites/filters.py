@@ -410,6 +410,8 @@ def imply_not_null(node: Relational, context: Context) -> Relational:
 
 def _reject_nulls(item: Item, conditions: Sequence[Scalar], context: Context) -> None:
     """Filter out the NULLs of a table that some conditions reject, in the columns that its partial indexes name."""
+    if conditions and isinstance(item, Derived) and isinstance(item.query, Select):
+        _reject_nulls_within(item.query, conditions, context)
     source = context.filterable(item) if conditions and context.uses_indexes else None
     if source is None or not (predicates := [index.predicate for index in source.table.indexes if index.predicate is not None]):
         return
@@ -421,3 +423,13 @@ def _reject_nulls(item: Item, conditions: Sequence[Scalar], context: Context) ->
         is_named = any(each.name == own.name for tree in trees for each in own_columns(tree))
         if is_named and any(rejects_nulls(each, {name}) for each in conditions):
             source.add_filter(negated(null_test(column(name, own.type, nullable=True))))
+
+
+def _reject_nulls_within(view: Select, conditions: Sequence[Scalar], context: Context) -> None:
+    """Do the same for the tables of a query in FROM that gives a row for each row of its own joins."""
+    named = column_names(conditions)
+    tested = [(name, value) for name, value in view.outputs if name in named and isinstance(value, ColumnRef) and not value.type.is_row]
+    if tested and view.is_plain and not (is_grouped(view) or window_calls(*view.values) or context.must_run_once(view)):
+        tests = [negated(null_test(value)) for name, value in tested if any(rejects_nulls(each, {name}) for each in conditions)]
+        for item in preserved_items(view):
+            _reject_nulls(item, tests, context)

@@ -138,6 +138,12 @@ EFFECTS = [
         "using posts_author_idx",
     ),
     ("imply_not_null", "engine", "SELECT t.id FROM users u JOIN tasks t ON t.owner = u.id", "tasks_owner_idx"),
+    (
+        "imply_not_null",
+        "engine",
+        "SELECT v.name FROM users u JOIN (SELECT owner, name FROM tasks t LEFT JOIN users o ON o.id = t.id) v ON v.owner = u.id",
+        "tasks_owner_idx",
+    ),
     ("rule_out_contradictions", "rows", "SELECT id FROM tasks WHERE state IN ('a', 'b') AND state ~ '^c'", "One-Time Filter: false"),
     ("factor_disjunctions", "rows", "SELECT id FROM posts WHERE (stars = 1 AND id > 7) OR stars = 1", "Filter: (stars = 1)"),
     ("imply_not_null", "engine", "SELECT name FROM users WHERE id IN (SELECT owner FROM tasks)", "tasks_owner_idx"),
@@ -346,6 +352,9 @@ TRAPS = [
     "SELECT id FROM tasks WHERE state IN ('a', 'open', NULL) AND state ~ '^o'",
     "SELECT id FROM users WHERE score = 1.0 AND score::text = '1.00'",
     # NULLs that a partial index lacks.
+    "SELECT n FROM users u JOIN (SELECT owner, row_number() OVER (ORDER BY id) AS n FROM tasks) v ON v.owner = u.id",
+    "SELECT v.id FROM users u JOIN (SELECT * FROM tasks ORDER BY id LIMIT 15) v ON v.owner = u.id",
+    "SELECT v.id FROM users u JOIN (SELECT t.* FROM tasks t LEFT JOIN posts p ON p.author = t.id) v ON coalesce(v.owner, 1) = u.id",
     "SELECT t.id FROM tasks t LEFT JOIN users u ON u.id = t.owner",
     "SELECT t.id, u.id FROM tasks t JOIN users u ON u.id = coalesce(t.owner, 1)",
     "SELECT id FROM users WHERE id NOT IN (SELECT owner FROM tasks)",
