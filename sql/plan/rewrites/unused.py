@@ -226,7 +226,7 @@ def _ignores_repeats(select: Select) -> bool:
     calls = group_aggregates(*select.results)
     if has_query(*select.results) or not column_names(calls).issubset(select.item_columns):
         return False
-    return all(call.name in ("min", "max") and not call.reduction for call in calls)
+    return all((call.name in ("min", "max") or call.is_distinct) and not call.reduction for call in calls)
 
 
 def _with_exists(select: Select, at: int, context: Context) -> Select | None:

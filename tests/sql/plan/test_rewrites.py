@@ -146,6 +146,7 @@ EFFECTS = [
     ),
     ("rule_out_contradictions", "rows", "SELECT id FROM tasks WHERE state IN ('a', 'b') AND state ~ '^c'", "One-Time Filter: false"),
     ("factor_disjunctions", "rows", "SELECT id FROM posts WHERE (stars = 1 AND id > 7) OR stars = 1", "Filter: (stars = 1)"),
+    ("remove_unused_matches", "engine", "SELECT count(DISTINCT u.name) FROM users u JOIN posts p ON p.tenant = u.tenant", "EXISTS"),
     ("imply_not_null", "engine", "SELECT name FROM users WHERE id IN (SELECT owner FROM tasks)", "tasks_owner_idx"),
     ("push_filters", "engine", "SELECT n FROM totals WHERE (author = 3 AND n > 1) OR (author = 4 AND n > 9)", "posts_author_idx"),
     (
@@ -316,6 +317,7 @@ TRAPS = [
     "SELECT DISTINCT count(*) OVER () FROM users u JOIN posts p ON p.tenant = u.tenant",
     "SELECT u.id FROM users u JOIN posts p ON p.author = u.id GROUP BY u.id HAVING count(*) > 2",
     "SELECT ARRAY(SELECT max(t.id) FROM users u JOIN posts p ON p.tenant = u.tenant WHERE u.id = 1) FROM tasks t",
+    "SELECT count(DISTINCT u.id), count(u.id) FROM users u JOIN posts p ON p.tenant = u.tenant",
     *[
         f"SELECT {outputs} FROM users u JOIN posts p ON p.tenant = u.tenant {clauses}"
         for outputs, clauses in [
