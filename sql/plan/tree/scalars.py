@@ -11,9 +11,9 @@ import msgspec
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.evaluate import is_fixed
-from dsdb.sql.ir.properties import is_awaited, origin_of
-from dsdb.sql.ir.relational import Quantified, SubQuery, SubQueryKind, own_nodes
-from dsdb.sql.ir.rewriting import column_names, has_node, rewritten
+from dsdb.sql.ir.properties import is_awaited, is_grouped, needs_guard, origin_of
+from dsdb.sql.ir.relational import Quantified, Select, SubQuery, SubQueryKind, TableInput, own_nodes
+from dsdb.sql.ir.rewriting import column_names, has_node, has_query, relations_in, rewritten
 from dsdb.sql.ir.scalars import (
     And,
     Call,
@@ -132,12 +132,33 @@ def appended(sources: Sequence[Operator], order: Sequence[SortKey], scope: Scope
 
 
 def filtered(source: Operator, conditions: Sequence[Scalar], scope: Scope) -> Operator:
-    """Return the rows of a plan that satisfy bound conditions.  Those without sub-queries and effects are tested first."""
+    """Return the rows of a plan that satisfy bound conditions.  Those without sub-queries and effects are tested first.
+
+    Of the others the cheap ones come first, if their order cannot matter.
+    """
     if not conditions:
         return source
     planned = tuple([plan_scalar(each, source.columns, scope) for each in sorted(conditions, key=is_immediate, reverse=True)])
+    if sum(map(has_query, conditions)) > 1 and all(_may_swap(each, scope) for each in conditions if not is_immediate(each)):
+        planned = tuple(sorted(planned, key=_cost_class))
     estimate = with_scalars(source.estimate, planned, share_of(planned, scope))
     return Filter(columns=source.columns, estimate=estimate, source=source, conditions=planned)
+
+
+def _may_swap(condition: Scalar, scope: Scope) -> bool:
+    """Tell whether a condition has no effect, and is unlikely to count on another to keep it from failing."""
+    relations = [node for each in own_nodes(condition) if isinstance(each, SubQuery) for node in relations_in(each.query)]
+    filters = [each for node in relations if isinstance(node, TableInput) for each in scope.planning.sources[node.name].filters]
+    scalars = [condition, *filters, *[each for node in relations for each in node.scalars()]]
+    values = [each.query for each in own_nodes(*scalars) if isinstance(each, SubQuery) and each.kind is SubQueryKind.VALUE]
+    has_one_row = all(isinstance(each, Select) and is_grouped(each) and not each.group for each in values)
+    return has_one_row and scope.is_pure(condition) and not any(map(needs_guard, scalars))
+
+
+def _cost_class(condition: Scalar) -> int:
+    """Return the order of magnitude of a planned condition's cost for one row.  Conditions of similar cost keep their written order."""
+    estimate = with_scalars(Estimate(1.0, 1.0), [condition])
+    return int(math.log10(max(estimate.cost - estimate.startup, 1.0)))
 
 
 def projected(source: Operator, outputs: Sequence[tuple[str, Scalar]], scope: Scope, *, keeps_source: bool = False) -> Operator:

@@ -371,3 +371,13 @@ def test_rows_that_are_only_counted_are_not_sorted(database):
     query = "SELECT count(*) FROM (SELECT * FROM visits ORDER BY seconds {}) v"
     assert visits_read(database, query.format("LIMIT 50 OFFSET 5")) < 100
     assert answer(database, query.format("FETCH FIRST 50 ROWS WITH TIES"), "auto") == [(60,)]
+
+
+def test_the_cheaper_sub_query_is_tested_first(database):
+    costly, cheap = "(SELECT count(*) FROM visits WHERE seconds = s.id) > 1", "(SELECT count(*) FROM visits WHERE site = s.id) > 999"
+    assert visits_read(database, f"SELECT id FROM sites s WHERE id = 5 AND {costly} AND {cheap}", "rows") == 100
+
+
+def test_a_sub_query_stays_the_guard_of_a_cheaper_one(database):
+    guard, failing = "(SELECT count(*) FROM visits WHERE seconds = s.id) = 0", "(SELECT id FROM visits WHERE site = s.id) > 1"
+    assert answer(database, f"SELECT id FROM sites s WHERE id = 5 AND {guard} AND {failing}", "rows") == []
