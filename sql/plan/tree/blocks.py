@@ -10,6 +10,7 @@ Invariants:
 - Each output is evaluated once for a row, and only for rows within LIMIT unless they are sorted by it.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -58,6 +59,8 @@ with deferrable_imports():
 
 SHORTER_ORDER_COST_MIN = 100.0
 """If a plan that has found an order costs less, the planner tries no shorter order."""
+SHORTER_ORDER_GAIN = 1.5
+"""A shorter order must be so many times cheaper.  Its plan reads all rows that tie, or all rows up to a match, and these may be many."""
 LATE_FETCH_COST_MIN = 400.0
 """The planner does not try to spare a cheaper plan its lookups."""
 LATE_FETCH_CELLS_RATIO = 5
@@ -126,10 +129,13 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
         if has_groups and not select.group:
             with suppress(NoOrderError):
                 plans.append(completed(_first_rows(select, list(aggregates.values()), request.conditions, scope), ()))
+        longer = math.inf
         for order in _useful_orders(select, list(windows.values()), is_limited=rows < source.estimate.rows):
             with suppress(NoOrderError):
                 needed = rows if select.joins else _rows_needed(select, order, rows, source.estimate.rows, scope)
-                plans.append(_ordered(select, from_, scope, request._replace(order=order, rows=needed), completed))
+                plan = _ordered(select, from_, scope, request._replace(order=order, rows=needed), completed)
+                if (cost := plan.estimate.cost_of_first(request.rows)) * SHORTER_ORDER_GAIN < longer:
+                    plans, longer = [*plans, plan], cost
                 # Another index may give a shorter order, and the rows far sooner.
                 if min([plan.estimate.cost_of_first(request.rows) for plan in plans]) <= SHORTER_ORDER_COST_MIN:
                     break
