@@ -216,8 +216,8 @@ def _compile_subplan(subplan: Subplan, compile_: Compiler) -> Awaited:
         if names:
             if look_up is not None and (found := await look_up(given, run)) is not None:
                 return result_of(found)
-            if hashed is not None and (known := await hashed.answer(given, run)) is not None:
-                return known
+            if hashed is not None:
+                return await hashed.answer(given, run, inner_rows)
             return result_of(await inner_rows(given, run, wanted))
         cache = run.shared if subplan.is_closed else run.local
         if result not in cache:

@@ -1,7 +1,8 @@
 """Answers a correlated EXISTS from a set of its keys, once its lookups have cost as much as reading all keys would.
 
 The planner cannot know how many outer rows a LIMIT or an OR lets through.  So each run begins with lookups, and spends at most about twice
-the work of the better method.  PostgreSQL chooses its hashed SubPlan in advance.
+the work of the better method.  PostgreSQL chooses its hashed SubPlan in advance.  One lookup of a very common value may cost more than
+all keys, so each has a budget too.
 
 Invariants:
 - A statement makes one attempt.  If that finds too many rows, or fails for a row that no lookup may need, the lookups go on.
@@ -12,8 +13,9 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from dsdb.sql.execute.operators.duckdb_operators import REPLANNED, LateRows, tried_rows
+from dsdb.sql.execute.operators.memo import InnerRows
 from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.execute.operators.run import OverBudgetError, Run
 from dsdb.sql.plan.operators import LatePlan, Replanned, Subplan
 from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.table.table_rows import Row
@@ -42,14 +44,20 @@ class HashedExists:
         self._lookup, self._rows = subplan.plan, LateRows(plan, compile_)
         self._lookup_cost = RUN_COST + subplan.plan.estimate.cost_of_first(1)
 
-    async def answer(self, given: Row, run: Run) -> bool | None:
-        """Tell whether the sub-query has a row for some arguments; None if a lookup must tell."""
+    async def answer(self, given: Row, run: Run, look_up: InnerRows) -> bool:
+        """Tell whether the sub-query has a row for some arguments."""
         progress: _Progress = run.shared.get(self) or run.shared.setdefault(self, _Progress())
-        if progress.keys is None:
-            progress.spent += self._lookup_cost
+        progress.spent += self._lookup_cost
+        while progress.keys is None:
             if progress.spent >= progress.due and not run.meter.is_heavy:
                 await self._read_keys(progress, run)
-        return None if progress.keys is None else given in progress.keys
+            elif progress.due >= run.meter.left or run.meter.is_heavy:
+                return bool(await look_up(given, run, 1))
+            elif (rows := await _within(budget := int(progress.due) + 1, look_up, given, run)) is not None:
+                return bool(rows)
+            else:
+                progress.spent += budget
+        return given in progress.keys
 
     async def _read_keys(self, progress: _Progress, run: Run) -> None:
         # Other runs in lockstep make lookups meanwhile.
@@ -63,3 +71,16 @@ class HashedExists:
         run.shared.get(REPLANNED, {})[self._lookup] = Replanned([plan.root])
         if (rows := await tried_rows(rows_of, run, int(BUDGET_RATIO * progress.spent))) is not None:
             progress.keys = {row for row in rows if None not in row}
+
+
+async def _within(budget: int, look_up: InnerRows, given: Row, run: Run) -> Sequence[Row] | None:
+    """Return the rows of a lookup; None if it exceeds a budget.  Its work counts for the run in either case."""
+    trial = run.with_budget(budget)
+    try:
+        rows = await look_up(given, trial, 1)
+    except OverBudgetError:
+        rows = None
+    run.meter.left -= budget - trial.meter.left
+    run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
+    run.meter.expect(0)
+    return rows

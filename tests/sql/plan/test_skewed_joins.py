@@ -66,3 +66,8 @@ def test_the_rows_go_on_if_duckdb_would_make_all_pairs_of_a_common_value(databas
 @pytest.mark.parametrize("clauses", ["DISTINCT a.id FROM {} ORDER BY a.id LIMIT 5", "max(a.id) FROM {} WHERE a.id < 6"])
 def test_a_join_that_only_repeats_rows_stops_at_the_first_match(database, clauses):
     assert visits_read(database, f"SELECT {clauses.format('visits a JOIN visits b ON b.site = a.site')}") < 100
+
+
+def test_a_lookup_of_a_common_value_changes_over_to_the_hashed_keys(database):
+    exists = "EXISTS (SELECT FROM visits WHERE site = s.id AND (id = 2 OR id + 0 = 4 AND id < 1000))"
+    assert visits_read(database, f"SELECT id FROM sites s WHERE id < 4 AND (name = '' OR {exists})", "rows") < ROWS // 4
