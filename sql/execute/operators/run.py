@@ -28,6 +28,8 @@ from dsdb.storage.datum import Datum
 ALL = sys.maxsize
 """The number of rows that a consumer without a limit wants."""
 BATCH_ROWS_MAX = 256
+SHORT_BUDGET = 1_000
+"""So small a budget gets no discount, because it is meant to find out soon whether the rows are few."""
 READ_ROWS = "the rows that the statement reads need"
 
 
@@ -49,6 +51,13 @@ class Meter(msgspec.Struct, eq=False):
         """Raise OverBudgetError in advance if some work would exceed the budget."""
         if cost > self.left:
             raise OverBudgetError
+
+    def discount(self, cost: int) -> None:
+        """Let only half the cost of a request for many rows count against the budget.
+
+        Such rows take 0.5 to 1 µs for a unit of cost, whereas DuckDB and the runs of inner plans take 2 to 3 µs.
+        """
+        self.left += cost // 2 if self.left > SHORT_BUDGET else 0
 
     def spend(self, cost: int) -> bool:
         """Count work.  Return whether the run must `pause`.  Raises OverBudgetError."""

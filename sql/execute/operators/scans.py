@@ -64,6 +64,8 @@ BATCHED_ROWS_MAX = 64
 """Rows that a run among others (`batching`) reads at first."""
 SPAN_ROWS_MIN = 16
 """Least share of a batch for each of several spans."""
+BULK_ROWS_MIN = 32
+"""A request for more rows gets a discount (`Meter.discount`)."""
 SPANS_AT_ONCE = 64
 READ_ROWS_MAX = 4 * BATCH_ROWS_MAX
 SKIPPED_ROWS_MIN = 200
@@ -336,6 +338,8 @@ class ScanReader:
             self._count_read(count)
         # A request's first span is free, except in lockstep, where each run has one.  `Neighbours` counts the spans that it begins.
         begun = 0 if self._neighbours else len(found) - (type(run.reader) is not Lockstep)
+        if count > BULK_ROWS_MIN:
+            run.meter.discount(count)
         if run.meter.spend(count + begun * int(SPAN_COST)):
             await run.pause()
         return found
@@ -439,7 +443,9 @@ class ScanReader:
         """Return the stored rows that some entries of an index point to."""
         if not keys:
             return []
-        run.meter.spend(int((len(keys) - 1) * LOOKUP_COST))
+        if (further := len(keys) - 1) > BULK_ROWS_MIN:
+            run.meter.discount(int(further * LOOKUP_COST))
+        run.meter.spend(int(further * LOOKUP_COST))
         return [*filter(None, await run.reader.get(keys, self.wanted))]
 
 

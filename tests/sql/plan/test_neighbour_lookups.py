@@ -36,7 +36,8 @@ def test_the_row_executor_keeps_the_query(connection: Connection, query: str) ->
 
 
 def test_duckdb_takes_the_query_over_only_with_an_as_of_join(connection: Connection) -> None:
-    plan = "\n".join([line for (line,) in connection.execute(f"EXPLAIN ANALYZE SELECT ({NEXT}) FROM t a ORDER BY k LIMIT 5").fetchall()])
+    query = f"EXPLAIN ANALYZE SELECT ({NEXT}) FROM t a ORDER BY k LIMIT 500"
+    plan = "\n".join([line for (line,) in connection.execute(query).fetchall()])
     assert "ASOF LEFT JOIN" in plan, plan
 
 

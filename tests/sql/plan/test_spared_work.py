@@ -381,3 +381,9 @@ def test_the_cheaper_sub_query_is_tested_first(database):
 def test_a_sub_query_stays_the_guard_of_a_cheaper_one(database):
     guard, failing = "(SELECT count(*) FROM visits WHERE seconds = s.id) = 0", "(SELECT id FROM visits WHERE site = s.id) > 1"
     assert answer(database, f"SELECT id FROM sites s WHERE id = 5 AND {guard} AND {failing}", "rows") == []
+
+
+def test_rows_that_are_read_in_bulk_count_less_against_the_budget(database):
+    query = "SELECT id FROM visits WHERE seconds < (SELECT 10 OFFSET 0) ORDER BY code LIMIT 9"
+    assert 4 * visits_read(database, query) > budget(database, query)
+    assert "Engine" not in plan(database, query)
