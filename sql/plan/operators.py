@@ -356,6 +356,8 @@ class Filter(Unary, frozen=True, kw_only=True, eq=False):
     """Keeps the rows that satisfy all conditions, which it tests in their order."""
 
     conditions: tuple[Scalar, ...]
+    one_time: int = 0
+    """So many first conditions have one value for all rows of a run.  If one of them fails, the filter stops its source."""
 
 
 class Project(Unary, frozen=True, kw_only=True, eq=False):

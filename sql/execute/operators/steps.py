@@ -268,11 +268,26 @@ def write_filter(filter_: Filter, pipeline: Pipeline, flow: Flow) -> None:
     if not all(map(is_immediate, conditions)):
         write_read_ahead(filter_, pipeline)
     if not has_effects(conditions):
-        pipeline.write(filter_.source, through(Keep(conditions), columns, pipeline, flow))
+        rest = through(Keep(conditions[filter_.one_time :]), columns, pipeline, flow)
+        pipeline.write(filter_.source, _gated(conditions[: filter_.one_time], columns, pipeline, rest) if filter_.one_time else rest)
         return
     plain, awaited = Keep([*filter(is_immediate, conditions)]), Keep([each for each in conditions if not is_immediate(each)])
     write = partial(write_through, plain, filter_.source, columns, partial(_write_operator, filter_.source))
     write_through(awaited, filter_.source, columns, write, pipeline, flow, is_lazy=True)
+
+
+def _gated(conditions: Sequence[Scalar], columns: Sequence[str], pipeline: Pipeline, flow: Flow) -> Flow:
+    """Return the consumer that tests some conditions for the first row of each batch, and wants no more rows if they fail."""
+    wanted, passing = pipeline.state(flow.wanted, "wanted"), pipeline.bind(filtering(conditions, columns, pipeline.compile), "passing")
+
+    def take(batch: Batch) -> None:
+        rows = pipeline.rows(batch)
+        pipeline.line(f"if {rows} and not await {passing}({rows}[:1], run): {wanted} = 0")
+        with pipeline.block("else"):
+            flow.take(Batch(rows, columns))
+            pipeline.line(f"{wanted} = {flow.wanted}")
+
+    return Flow(take, wanted)
 
 
 def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:

@@ -138,11 +138,18 @@ def filtered(source: Operator, conditions: Sequence[Scalar], scope: Scope) -> Op
     """
     if not conditions:
         return source
-    planned = tuple([plan_scalar(each, source.columns, scope) for each in sorted(conditions, key=is_immediate, reverse=True)])
+    pairs = [(each, plan_scalar(each, source.columns, scope)) for each in sorted(conditions, key=is_immediate, reverse=True)]
     if sum(map(has_query, conditions)) > 1 and all(_may_swap(each, scope) for each in conditions if not is_immediate(each)):
-        planned = tuple(sorted(planned, key=_cost_class))
+        pairs.sort(key=lambda pair: _cost_class(pair[1]))
+    bound, planned = zip(*pairs)
+    one_time = next((at for at, each in enumerate(bound) if not _is_one_time(each, source, scope)), len(bound))
     estimate = with_scalars(source.estimate, planned, share_of(planned, scope))
-    return Filter(columns=source.columns, estimate=estimate, source=source, conditions=planned)
+    return Filter(columns=source.columns, estimate=estimate, source=source, conditions=planned, one_time=one_time)
+
+
+def _is_one_time(condition: Scalar, source: Operator, scope: Scope) -> bool:
+    """Tell whether a condition has the same value for all rows of a plan, as `(SELECT is_open FROM settings)` has."""
+    return column_names([condition]).isdisjoint(source.columns) and scope.is_pure(condition)
 
 
 def _may_swap(condition: Scalar, scope: Scope) -> bool:

@@ -387,3 +387,18 @@ def test_rows_that_are_read_in_bulk_count_less_against_the_budget(database):
     query = "SELECT id FROM visits WHERE seconds < (SELECT 10 OFFSET 0) ORDER BY code LIMIT 9"
     assert 4 * visits_read(database, query) > budget(database, query)
     assert "Engine" not in plan(database, query)
+
+
+@pytest.mark.parametrize(("owner", "count"), [(1, ROWS + 300), (9, 300)])
+def test_a_failed_condition_that_names_no_column_stops_the_scan(database, owner, count):
+    rows = f"SELECT seconds FROM visits WHERE EXISTS (SELECT FROM sites WHERE owner = {owner}) UNION ALL SELECT id FROM sites"
+    query = f"SELECT count(seconds) FROM ({rows}) v"
+    assert answer(database, query, "rows") == [(count,)]
+    assert visits_read(database, query, "rows") <= count
+
+
+def test_a_condition_that_names_no_column_may_differ_for_each_row_or_run(database):
+    draws = "SELECT count(*) FROM visits WHERE random() < (SELECT 0.5 OFFSET 0)"
+    assert ROWS / 3 < answer(database, draws, "rows")[0][0] < 2 * ROWS / 3
+    inner = "SELECT count(*) FROM visits WHERE site = s.id AND (SELECT owner FROM sites WHERE id = s.id) = 1"
+    assert answer(database, f"SELECT ({inner}) FROM sites s WHERE id < 5 ORDER BY id", "rows") == [(0,), (100,), (0,), (0,), (100,)]
