@@ -11,7 +11,6 @@ from tests.differential.postgres import NoPostgresError, find_programs
 ROWS = 8_100
 """The statistics then sample every row, so plans do not depend on chance."""
 KNOWN = {
-    100: "the first groups have more rows than the engine costs",
     127: "a join brings the value of the largest tenant, which the planner cannot see",
 }
 """The seeds of cliffs that docs/limits.md names.  This list may only shrink."""
