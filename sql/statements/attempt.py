@@ -80,6 +80,7 @@ async def run_attempt(
     session, attempt, catalog = execution.session, execution.attempt, execution.catalog
     transaction, is_held, cached = session.transaction, execution.holds_catalog, None
     session.now, execution.text = now, statement.written or statement.text
+    execution.parsed = statement
     if transaction is None:
         session.statement_began, session.reads_past = now, statement.as_of is not None
     else:

@@ -38,6 +38,7 @@ TABLES = """
         note varchar(60), data jsonb, twice int GENERATED ALWAYS AS (qty * 2) STORED);
     CREATE INDEX ON items (qty);
     CREATE TABLE log (id serial PRIMARY KEY, op text DEFAULT 'none', item int CHECK (item <> 77), body text);
+    CREATE TABLE timed (at timestamptz DEFAULT clock_timestamp(), body text);
     CREATE SEQUENCE tickets;
     CREATE TABLE twin (id int DEFAULT nextval('log_id_seq'), item int);
     CREATE TABLE linked (item int REFERENCES parents ON DELETE CASCADE, body text);
@@ -66,7 +67,7 @@ VERSIONING = (
     "PERFORM pg_notify('changes', 'version ' || NEW.total)",
 )
 """Bodies for the trigger of a table that other triggers write."""
-NAMES = ("parents", "items", "log", "twin", "linked", "tags", "parted", "versioned")
+NAMES = ("parents", "items", "log", "twin", "linked", "tags", "parted", "versioned", "timed")
 REFILL = f"""
     SET session_replication_role = replica;
     {" ".join([f"DELETE FROM {name};" for name in reversed(NAMES)])}
@@ -75,7 +76,7 @@ REFILL = f"""
         FROM generate_series(1, {ROWS}) g;
     INSERT INTO versioned SELECT g, 0, 0 FROM generate_series(0, 5) g;
     RESET session_replication_role;
-    SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1), setval('tickets', 1)"""
+    SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1), setval('tickets', 1000), nextval('tickets')"""
 _OF_ROW = {"id": "coalesce(NEW.id, OLD.id)", "qty": "NEW.qty", "parent": "coalesce(NEW.parent, OLD.parent)", "note": "OLD.note"}
 _OF_ARGUMENTS = {"id": "a", "qty": "(a * 3 % 7)", "parent": "(a / 6)", "note": "b"}
 OTHER_WRITES = (
@@ -151,6 +152,8 @@ class BodyGenerator:
             f"INSERT INTO log (item, body) SELECT {{id}}, {text}",
             "n := nextval('tickets')",
             "INSERT INTO linked VALUES (1, nextval('tickets'))",
+            f"INSERT INTO timed (body) VALUES ({text})",
+            "INSERT INTO timed VALUES (clock_timestamp(), {id})",
             *["UPDATE versioned SET total = total + coalesce({qty}, 1) WHERE id = {parent}"] * 2,
             "UPDATE versioned SET total = {id} WHERE id <= {parent}",
             "INSERT INTO versioned VALUES ({id} % 9, 1) ON CONFLICT (id) DO UPDATE SET total = versioned.total + 1",
@@ -184,6 +187,8 @@ class BodyGenerator:
             "PERFORM FROM parents WHERE id > {qty}",
             f"RAISE {self._one('NOTICE', 'DEBUG', 'DEBUG')} 'at % with %', {{id}}, {self.text()}",
             "ASSERT {id} > -1",
+            "BEGIN SELECT current_setting('app.unset') INTO s; EXCEPTION WHEN undefined_object THEN s := SQLERRM; END",
+            "BEGIN s := 'x'; n := s; EXCEPTION WHEN division_by_zero THEN n := 0; WHEN OTHERS THEN n := length(SQLSTATE); END",
             "EXECUTE 'SELECT label, id FROM parents WHERE id > $1 ORDER BY id' INTO s, n USING {parent}",
             "EXECUTE 'SELECT 1 FROM parents WHERE id < $1' USING {parent}",
         ]
@@ -221,6 +226,7 @@ class BodyGenerator:
             f"CASE {{id}} % 3 WHEN 0 THEN {inner} WHEN 1, 2 THEN {other} ELSE NULL; END CASE",
             f"DECLARE n text := {{id}}; BEGIN s := n || s; END; {inner[:-1]}",
             f"BEGIN {inner} EXCEPTION WHEN OTHERS THEN s := SQLSTATE; END",
+            f"BEGIN {inner} IF {self.condition()} THEN s := current_setting('app.unset'); END IF; EXCEPTION WHEN OTHERS THEN {other} END",
             *[self._loop(inner, other, f"loop_{depth}")] * 2,
         )
 
@@ -314,7 +320,7 @@ def outcome(connection: psycopg.Connection, statement: Statement, around: Abstra
                 cursor.execute(statement.text.encode())
             seen |= {"count": cursor.rowcount, "rows": cursor.fetchall() if cursor.description else None}
         # A failed batch may leave a larger gap.
-        seen["next number"] = connection.execute("SELECT nextval('log_id_seq'), nextval('tickets')").fetchone()
+        seen["next number"] = connection.execute("SELECT lastval(), nextval('log_id_seq'), nextval('tickets')").fetchone()
     except psycopg.Error as error:
         seen["error"] = error.sqlstate, error.diag.message_primary if error.sqlstate[:2] in ("P0", "XX") else ""
     finally:
@@ -324,7 +330,8 @@ def outcome(connection: psycopg.Connection, statement: Statement, around: Abstra
         connection.execute("SELECT")
     connection.remove_notify_handler(hear)
     seen["notifications"] = heard
-    return seen | {name: sorted(connection.execute(f"SELECT t::text FROM {name} t".encode()).fetchall()) for name in NAMES}
+    seen["timed"] = connection.execute("SELECT body, rank() OVER (ORDER BY at) FROM timed ORDER BY at").fetchall()
+    return seen | {name: sorted(connection.execute(f"SELECT t::text FROM {name} t".encode()).fetchall()) for name in NAMES[:-1]}
 
 
 @contextmanager

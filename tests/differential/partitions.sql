@@ -353,3 +353,15 @@ CREATE TABLE mails_1a PARTITION OF mails_1 FOR VALUES FROM ('a') TO ('E'); CREAT
 INSERT INTO mails SELECT unnest('{Ann,bob,CY,Di,ed,Flo,GUS,hal,Al,Bea,Cal,Dan}'::text[]) RETURNING tableoid::regclass
 INSERT INTO mails VALUES ('aNN')
 SELECT m FROM mails WHERE m IN ('cy', 'BOB', 'gus') ORDER BY 1
+-- The transition tables of an upsert have the rows of all leaves.
+CREATE TABLE pages (id int PRIMARY KEY, views int, body text) PARTITION BY HASH (id); CREATE TABLE page_log (n serial, what text)
+CREATE TABLE pages_0 (body text, id int NOT NULL, views int); ALTER TABLE pages ATTACH PARTITION pages_0 FOR VALUES WITH (MODULUS 2, REMAINDER 0)
+CREATE TABLE pages_1 PARTITION OF pages FOR VALUES WITH (MODULUS 2, REMAINDER 1)
+CREATE FUNCTION log_new() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN INSERT INTO page_log (what) SELECT concat_ws(' ', TG_OP, id, views, md5(body)) FROM news; RETURN NULL; END$$
+CREATE FUNCTION log_old() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN INSERT INTO page_log (what) SELECT concat_ws(' ', 'was', id, views, md5(body)) FROM olds; RETURN NULL; END$$
+CREATE TRIGGER added AFTER INSERT ON pages REFERENCING NEW TABLE news EXECUTE FUNCTION log_new(); CREATE TRIGGER changed AFTER UPDATE ON pages REFERENCING NEW TABLE news EXECUTE FUNCTION log_new()
+CREATE TRIGGER replaced AFTER UPDATE ON pages REFERENCING OLD TABLE olds EXECUTE FUNCTION log_old()
+INSERT INTO pages SELECT g, 0, (SELECT string_agg(md5((g * n)::text), '') FROM generate_series(1, 3000) n) FROM generate_series(1, 4) g ON CONFLICT DO NOTHING
+INSERT INTO pages SELECT g, 0, 'new' FROM generate_series(2, 7) g ON CONFLICT (id) DO UPDATE SET views = pages.views + 1 WHERE pages.id <> 3
+INSERT INTO pages SELECT g, 0, 'newer' FROM generate_series(7, 9) g ON CONFLICT DO NOTHING
+SELECT * FROM page_log ORDER BY n

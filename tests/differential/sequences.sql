@@ -60,3 +60,10 @@ SELECT pg_get_viewdef('numbers')
 BEGIN READ ONLY; SELECT * FROM numbers
 ROLLBACK
 DROP SEQUENCE later
+
+-- A volatile function in RETURNING runs after each row, and sees the earlier ones
+CREATE TABLE seats (id int PRIMARY KEY, taken bool); CREATE FUNCTION taken() RETURNS bigint LANGUAGE plpgsql AS $$BEGIN RETURN (SELECT count(*) FROM seats WHERE taken); END$$
+INSERT INTO seats SELECT g, g < 4 FROM generate_series(1, 6) g RETURNING id, taken()
+UPDATE seats SET taken = true WHERE id > 3 RETURNING id, taken(), (SELECT taken() + seats.id)
+INSERT INTO seats VALUES (1, false), (9, true) ON CONFLICT (id) DO UPDATE SET taken = false RETURNING id, taken()
+WITH gone AS (DELETE FROM seats WHERE id < 4 RETURNING id, taken() AS n) SELECT * FROM gone ORDER BY id

@@ -4,6 +4,8 @@ A write usually takes the numbers of a serial column for many rows at once, afte
 sequence can observe that.  If there may be one, all uses become calls with effects, which the row executor awaits in their order:
 
     VALUES (DEFAULT, currval('o_id_seq'))    ─▶    VALUES (COLUMN_NUMBER(16390), CURRENT_VALUE('o_id_seq'))
+
+A volatile function in RETURNING needs the same order, because it sees the rows that have been written so far.
 """
 
 import re
@@ -45,10 +47,11 @@ class _SequenceUse(NamedTuple):
 
 
 def in_sequence_order(node: Modify, outputs: tuple[Output, ...], names: Names) -> tuple[Modify, tuple[Output, ...]]:
-    """Return a write and the outputs of its RETURNING; unchanged unless the order of their uses of sequences may matter."""
+    """Return a write and the outputs of its RETURNING; unchanged unless the order of their uses of sequences or functions may matter."""
     write = write_of(node)
     own = [*_uses_by_table(write, names), *_uses_in([*node.values, *dict(outputs).values()], names)]
-    if not own or not _have_conflict(own, of_source := _uses_in([node.source], names)):
+    of_source = _uses_in([node.source], names) if own else []
+    if not _have_conflict(own, of_source) and not any(_calls_volatile(value) for _, value in outputs):
         return node, outputs
     scalars, source = [rewritten(value, _awaited) for value in node.values], with_scalars_rewritten(node.source, _awaited)
     for numbered in write.actions[0].numbered:
@@ -57,7 +60,7 @@ def in_sequence_order(node: Modify, outputs: tuple[Output, ...], names: Names) -
             source, of_source = _with_numbered_cells(source, name, numbered, write), own
     write = _in_column_order(write, scalars)
     # RETURNING is computed after the last row, so the write itself computes these outputs after each one.
-    early = {name: rewritten(value, _awaited) for name, value in outputs if _uses_in([value], names)}
+    early = {name: rewritten(value, _awaited) for name, value in outputs if _uses_in([value], names) or _calls_volatile(value)}
     write = _replace(write, orders_source=bool(of_source), row_outputs=tuple(range(len(scalars), len(scalars) + len(early))))
     columns = {name: column(f"{name}_of_row", value.type, nullable=True) for name, value in early.items()}
     node = Modify(write, source, (*scalars, *early.values()), (*node.columns, *[each.name for each in columns.values()]))
@@ -101,6 +104,10 @@ def _uses_in(trees: Iterable[Tree], names: Names) -> list[_SequenceUse]:
         *[_SequenceUse(_sequence_name(call.operands[0], names), call.overload.has_effect) for call in built_in],
         *[_SequenceUse(None, True) for routine in routines.values() if _uses_sequences(routine, names)],
     ]
+
+
+def _calls_volatile(value: Scalar) -> bool:
+    return any(isinstance(node, Call) and node.routine is not None and node.routine.routine.volatility == "v" for node in nodes_in(value))
 
 
 def _sequence_name(argument: Scalar, names: Names) -> str | None:

@@ -31,6 +31,8 @@ BODIES_MAX = 256
 """Size of the cache of analysed bodies."""
 _WHOLE = "*"
 """Stands for all fields of a row."""
+_OWN_ROWS = ("null", "coalesce(new,old)", "coalesce(old,new)")
+"""Results that change no further field."""
 
 
 class _BodyUse(NamedTuple):
@@ -102,7 +104,7 @@ def _visit(node: object, role: str, use: _BodyUse) -> None:
             use.changed.update(_fields(_names_in(node.query.text)))
         case syntax.Return(value=syntax.Sql() as value):
             is_own_row = value.name is not None and value.name.parts in ((NEW,), (OLD,))
-            if not is_own_row and value.text.strip().lower() != "null":
+            if not is_own_row and "".join(value.text.lower().split()) not in _OWN_ROWS:
                 use.changed.add(_WHOLE)
         case tuple():
             for item in node:

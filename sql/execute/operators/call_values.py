@@ -61,6 +61,12 @@ class CallValues:
         return made
 
     @classmethod
+    def of_shared_items(cls, type_: SqlType, items: Sequence[Any]) -> Self:
+        """Do the same for items that may all be one object."""
+        first = items[0]
+        return cls.same(type_, first, len(items)) if all(item is first for item in items) else cls.of_items(type_, items)
+
+    @classmethod
     def of_array(cls, type_: SqlType, array: pa.Array) -> Self:
         """Take an array in the Arrow form of the type."""
         made = cls(type_, len(array))

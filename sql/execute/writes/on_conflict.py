@@ -18,7 +18,7 @@ from functools import partial, reduce
 from itertools import chain, groupby
 from operator import ior, itemgetter
 from typing import Any, TypeAlias
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, proxy
 
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.policies import INSERT, UPDATE
@@ -27,8 +27,9 @@ from dsdb.sql.execute.operators.matching_rows import lock_ahead
 from dsdb.sql.execute.writes.exclusions import ExclusionArbiter
 from dsdb.sql.execute.writes.routing import Leaf, Leaves, check_stays, stays, within_bounds
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
-from dsdb.sql.execute.writes.step_forms import Leeway, Phase, WriteSteps, on_trial
+from dsdb.sql.execute.writes.step_forms import Leeway, Phase, Rows, WriteStep, WriteSteps, on_trial
 from dsdb.sql.execute.writes.steps import CompiledWrite
+from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import is_volatile
@@ -71,8 +72,8 @@ class RepeatedKeyError(CardinalityViolationError):
 class OnConflict:
     """The compiled ON CONFLICT of a write, and its row form.  The column form is `many_upserts`."""
 
-    def __init__(self, mutate: Mutate | None, compiled: CompiledWrite, insert: WriteSteps) -> None:
-        """mutate: None for a leaf."""
+    def __init__(self, mutate: Mutate | None, compiled: CompiledWrite, insert: WriteSteps, last: WriteStep | None = None) -> None:
+        """mutate: None for a leaf; last: a further step for the inserted and the updated rows."""
         write = compiled.write
         assert write.conflict is not None, "the write has the clause"
         self.compiled, self._target, self._width = compiled, write.target, len(write.target.columns)
@@ -83,6 +84,8 @@ class OnConflict:
         """The steps for all rows of the source, and those for the rows without a conflict."""
         both = [*compiled.columns, *[ResultColumn(name, each.type) for name, each in zip(excluded, compiled.columns)]]
         self.update = None if update is None else compiled.steps(update, both)
+        if last is not None:
+            self.insert, self.update = self.insert.followed_by(last), self.update and self.update.followed_by(last)
         self.condition = compiled.condition(update or write.actions[0], both)
         self._update_takes_numbers = update is not None and bool(update.numbered)
         self._update_rows = None if self.update is None else self.update.rows
@@ -315,6 +318,19 @@ def _listed_keys(mutate: Mutate) -> list[list[RowFunction]]:
     return [[compile_scalar(part, {}) for part in key] for key in keys]
 
 
+class _KeepForTransition(WriteStep):
+    """Gives the written rows of a leaf to the transition tables of the partitioned table."""
+
+    def __init__(self, leaf: Leaf[CompiledWrite], triggers: TableTriggers) -> None:
+        # The step must not keep its leaf alive, which is its key in a weak dictionary.
+        self._leaf, self._triggers = proxy(leaf), triggers
+
+    async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+        whole_olds, news = list(map(self._leaf.whole_row, olds)), list(map(self._leaf.whole_row, rows))
+        await self._triggers.after(UPDATE if olds else INSERT, whole_olds, news, writing.run.execution)
+        return rows
+
+
 class RoutedConflict:
     """The row form for a partitioned table: each proposed row goes to its leaf, whose own indexes decide."""
 
@@ -334,7 +350,9 @@ class RoutedConflict:
             routed += [(leaves.keys.leaf_of(within_bounds(write, row)).table_id, row) for row in part]
             await pause(part)
         written: list[Row] = []
-        for table_id, pairs in groupby(routed if write.is_returning else sorted(routed, key=itemgetter(0)), itemgetter(0)):
+        for table_id, pairs in groupby(
+            routed if write.is_returning or writing.triggers else sorted(routed, key=itemgetter(0)), itemgetter(0)
+        ):
             leaf = leaves.of(leaves.keys.tree.by_id[table_id], writing.run.execution)
             written += await self._in_leaf(leaf, [leaf.row_of(row) for _, row in pairs], writing)
         writing.count += len(written)
@@ -342,7 +360,8 @@ class RoutedConflict:
 
     async def _in_leaf(self, leaf: Leaf[CompiledWrite], rows: Sequence[Row], writing: Writing) -> list[Row]:
         if leaf not in self._known:
-            self._known[leaf] = OnConflict(None, leaf.compiled, leaf.compiled.later_steps(leaf.action(0, INSERT)))
+            last = _KeepForTransition(leaf, writing.triggers) if writing.triggers is not None and writing.triggers.queues_rows else None
+            self._known[leaf] = OnConflict(None, leaf.compiled, leaf.compiled.later_steps(leaf.action(0, INSERT)), last)
         conflict, part, width = self._known[leaf], leaf.part_of(writing), len(leaf.places)
         proposed = await conflict.propose.all_rows((), rows, part)
         for row in proposed if self.is_row_by_row else ():

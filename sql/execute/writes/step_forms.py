@@ -284,6 +284,10 @@ class WriteSteps:
         left = [] if (rest := tried[-1][1].rest) is None else [(self._listed[begin - 1][0], rest)]
         return BatchedSteps(tried, WriteSteps([*left, *self._listed[begin:]], has_olds=self._has_olds))
 
+    def followed_by(self, step: WriteStep) -> "WriteSteps":
+        """Return these steps, and another after the rows are stored."""
+        return WriteSteps([*self._listed, (Phase.STORE, step)], has_olds=self._has_olds)
+
     def cut(self, phase: Phase) -> "tuple[WriteSteps, WriteSteps]":
         """Return the steps before a phase, and the others."""
         count = sum(own < phase for own, _ in self._listed)

@@ -7,6 +7,7 @@ one call after another.
     batch       the trial, the tables that it has used, and making its effects; start here
     statements  an expression, a query or a write of a body, for some calls
     formulas    scalars that call routines
+    clocks      times and time-ordered ids in the order of the calls
     joined_runs many runs of a query as one join
     query_steps the batches of the functions in a query
     writes      the writes that wait for the end of a trial

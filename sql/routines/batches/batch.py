@@ -28,6 +28,7 @@ from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding, clear_frames
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_statement
+from dsdb.sql.routines.batches.clocks import Clock
 from dsdb.sql.routines.batches.writes import CallContext, HeldWrite, family_id, make_writes
 from dsdb.sql.routines.catalog_release import commits_with_catalog, leave_catalog
 from dsdb.sql.routines.frame import Frame
@@ -97,6 +98,13 @@ class Batch:
         self._notices: list[tuple[int, Frame, Notice]] = []
         self._notifications: list[tuple[int, Notification]] = []
         self._turns = 0
+        self._clocks: dict[str, Clock] = {}
+        self.effects = 0
+        """Counts the statements with effects so far."""
+        self._last_effects: dict[int, tuple[int, int]] = {}
+        """For each family: the place of the last call that writes it, and `effects` after that statement."""
+        self._last_numbers: list[tuple[tuple[int, int], int]] = []
+        """The same for the sequences, with their ids.  lastval() must know the last of all."""
         self._holding, self._size_bytes = Holding(), 0
         self.snapshot = ExitStack()
         """Ends the snapshot of its queries."""
@@ -136,7 +144,7 @@ class Batch:
         places, [values] = merged_values(await self.call(call, order[made], [each.part(made) for each in arguments]))
         return nulls.replaced(made[places], values)
 
-    async def next_values(self, names: CallValues, execution: Execution) -> CallValues:
+    async def next_values(self, order: Places, names: CallValues, execution: Execution) -> CallValues:
         """Run nextval() for some calls.  They get the numbers in their order only if the sequence has no other use.  Raises as `call`."""
         if not self.may_have_effects or not names.is_same or names.is_null:
             raise OutOfStepError("calls nextval() under a condition, or for several sequences")
@@ -145,6 +153,7 @@ class Batch:
         if any(sequence_id in used for used in (self._sequence_ids, *of_writes)):
             raise OutOfStepError("calls nextval() for a sequence that has another use")
         self._sequence_ids.add(sequence_id)
+        self._last_numbers.append((self._count_effect(order), sequence_id))
         [values] = await next_values(execution, [names.first], names.count)
         return CallValues.of_items(BIGINT, list(values))
 
@@ -152,13 +161,23 @@ class Batch:
         """Run pg_notify() for some calls.  Raises as `call`."""
         if not self.may_have_effects:
             raise OutOfStepError("calls pg_notify() where not each call is sure to be made")
+        self._count_effect(order)
         self.count_memory([channels, payloads])
         for part in slices(list(zip(order.tolist(), channels.items(), payloads.items())), 3):
             self._notifications += [(place, notification_of(self._execution, channel, payload)) for place, channel, payload in part]
             await pause(part)
         return CallValues.same(VOID, "", len(order))
 
+    def clock(self, name: str) -> Clock:
+        """Return the values of one of `CLOCK_CALLS`."""
+        return self._clocks.setdefault(name, Clock(name))
+
     # ---- What the calls do ----
+
+    def _count_effect(self, order: Places) -> tuple[int, int]:
+        """Return where the last call's effect stands among all that single calls would have."""
+        self.effects += 1
+        return int(order[-1]), self.effects
 
     @property
     def turns_left(self) -> int:
@@ -228,6 +247,7 @@ class Batch:
         if not all(map(write.sequence_ids.isdisjoint, [*others, self._sequence_ids])):
             raise OutOfStepError(f'takes the numbers for "{write.table.name}" from a sequence that has another use')
         earlier.append(held)
+        self._last_effects[family] = max(self._count_effect(held.order), self._last_effects.get(family, (0, 0)))
         self.count_memory(held.columns)
         parents = filter(None, map(execution.catalog.table_by_id, sorted(write.parent_ids)))
         self._referred |= {family_id(table, execution): table for table in parents}
@@ -251,13 +271,20 @@ class Batch:
 
     async def make_effects(self) -> None:
         """Make the writes and notifications, and send the notices.  Raises one of `FAILURES`, and then leaves none of them."""
+        for clock in self._clocks.values():
+            await clock.wait_until_passed()
         if self._writes or self._notifications:
             async with subtransaction(self._execution, self._nesting, None, undone_by=FAILURES):
-                for writes in self._writes.values():
+                for family, writes in self._writes.items():
                     await self._write(writes)
+                    sequence_id = self._execution.session.last_sequence
+                    if sequence_id is not None and any(sequence_id in each.write.sequence_ids for each in writes):
+                        self._last_numbers.append((self._last_effects[family], sequence_id))
                 await self._check_queries()
                 for _, notification in sorted(self._notifications, key=itemgetter(0)):
                     self._execution.root.whole_txn.defer(notification)
+        if self._last_numbers:
+            self._execution.session.last_sequence = max(self._last_numbers)[1]
         for _, frame, notice in sorted(self._notices, key=itemgetter(0)):
             frame.notice(notice)
 

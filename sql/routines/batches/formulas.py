@@ -6,6 +6,7 @@ A call under CASE, AND, OR or COALESCE is made for all rows too, so it may have 
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
@@ -21,6 +22,7 @@ from dsdb.sql.ir.scalars import And, Call, Case, Coalesce, Let, Or, Scalar, colu
 from dsdb.sql.ir.sharing import free_let_values
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.routines.batches.batch import Batch
+from dsdb.sql.routines.batches.clocks import CLOCK_CALLS
 from dsdb.sql.session.state.attempt import OutOfStepError
 
 ORDERED_CALLS = (SEQUENCE_CALLS | FETCHING_FUNCTIONS | {"random", "crypt"}) - {NEXT_VALUE}
@@ -29,7 +31,7 @@ _NOTIFY = "pg_notify"
 
 
 class _InnerCall(NamedTuple):
-    """A call of a routine, nextval() or pg_notify().  name: of the column with its results; is_certain: no condition can skip it."""
+    """A call that the batch makes.  name: of the column with its results; is_certain: no condition can skip it."""
 
     name: str
     call: Call
@@ -44,6 +46,7 @@ class Formulas:
         self._calls: list[_InnerCall] = []
         self._names: dict[object, str] = {}
         """By the origins of the calls."""
+        self._clocks: dict[str, SetScalar] = {}
         self._scalars = [self._compiled(node, is_certain=True) for node in nodes]
 
     def _compiled(self, node: Scalar, *, is_certain: bool) -> SetScalar:
@@ -60,7 +63,9 @@ class Formulas:
                 return None
             if node.routine is None and node.name in ORDERED_CALLS:
                 raise OutOfStepError(f"calls {node.name}()")
-            if node.routine is None and node.name not in (NEXT_VALUE, _NOTIFY):
+            if node.routine is None and node.name in CLOCK_CALLS and node.operands:
+                raise OutOfStepError(f"calls {node.name}() with arguments")
+            if node.routine is None and node.name not in (NEXT_VALUE, _NOTIFY, *CLOCK_CALLS):
                 return None
             if (origin := node.origin or id(node)) not in self._names:
                 arguments = [self._compiled(each, is_certain=is_certain) for each in node.operands]
@@ -78,9 +83,16 @@ class Formulas:
             outer, batch.may_have_effects = batch.may_have_effects, batch.may_have_effects and is_certain
             if call.routine is not None:
                 inputs[name] = await batch.values_of(call.routine, order, values)
+            elif call.name in CLOCK_CALLS:
+                inputs[name] = await batch.clock(call.name).read(order, partial(self._draw, call, begin_run))
             elif call.name == _NOTIFY:
                 inputs[name] = await batch.notify(order, *values)
             else:
-                inputs[name] = await batch.next_values(values[0], begin_run().execution)
+                inputs[name] = await batch.next_values(order, values[0], begin_run().execution)
             batch.may_have_effects = outer
         return [await each.of(inputs, count, begin_run()) for each in self._scalars]
+
+    async def _draw(self, call: Call, begin_run: Callable[[], Run], count: int) -> CallValues:
+        if call.name not in self._clocks:
+            self._clocks[call.name] = SetScalar(call)
+        return await self._clocks[call.name].of({}, count, begin_run())

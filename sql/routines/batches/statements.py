@@ -14,6 +14,7 @@ import msgspec
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.nested import NestedStatement
+from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.batching import RUNS_MAX
 from dsdb.sql.execute.operators.call_values import CallValues, Places
@@ -25,6 +26,7 @@ from dsdb.sql.ir.scalars import Scalar, column
 from dsdb.sql.resources.memory_budget import size_of_rows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.routines.batches.batch import Batch
+from dsdb.sql.routines.batches.clocks import CLOCK_CALLS
 from dsdb.sql.routines.batches.formulas import ORDERED_CALLS, Formulas
 from dsdb.sql.routines.batches.joined_runs import JoinedRuns, joined_runs
 from dsdb.sql.routines.batches.writes import HeldWrite, WaitingWrite
@@ -37,6 +39,15 @@ from dsdb.storage.datum import Kind
 
 _SPELLED_KINDS = (Kind.DECIMAL, Kind.FLOAT, Kind.ARRAY, Kind.ROW, Kind.INTERVAL)
 """Values that may be equal and yet look different, as 1.0 and 1.00 do."""
+_RESOURCE_CLASSES = ("53", "54", "57")
+
+
+class CommonError(OutOfStepError):
+    """All calls that have come to an expression would get the same error from it.  So a handler can take them together."""
+
+    def __init__(self, error: SqlError) -> None:
+        super().__init__(f"raises an error: {error.sqlstate}")
+        self.error = error
 
 
 class Calls(NamedTuple):
@@ -101,13 +112,23 @@ class SetStatement:
         self._untyped = [Parameter(each.type, None) for each in parameters]
         forms = _FORMS.get(plan) or _FORMS.setdefault(plan, _forms_of(statement, plan.query, self._untyped))
         self._formulas, self._write, self._joined = forms
+        for name in sorted(CLOCK_CALLS & plan.query.effects.calls) if self._formulas is None else ():
+            calls.batch.clock(name).leave_to_statement()
         self.columns = plan.columns
         self.is_write = self._write is not None
         self.is_expression = self._formulas is not None and self._write is None
 
     async def value(self) -> CallValues:
         """Evaluate an expression."""
-        return (await self._values())[0]
+        try:
+            return (await self._values())[0]
+        except SqlError as error:
+            effects = self._query.effects
+            is_fixed = all(each.is_same for each in self._parameters) and not (effects.has_volatile or effects.routines)
+            # A lack of resources may be the batch's alone.
+            if is_fixed and is_catchable(error) and not error.sqlstate.startswith(_RESOURCE_CLASSES):
+                raise CommonError(error) from None
+            raise
 
     async def _values(self) -> list[CallValues]:
         assert self._formulas is not None, "it is an expression, or inserts one row"
@@ -117,7 +138,8 @@ class SetStatement:
     async def rows(self, wanted: int) -> list[Sequence[Row]]:
         """Run a query.  Return the rows of each call: all, or at least as many as are wanted."""
         if self.is_expression:
-            return [[(value,)] for value in (await self.value()).items()]
+            own = await self.value()
+            return [[(own.first,)]] * own.count if own.is_same else [[(value,)] for value in own.items()]
         (frame, batch, order), types = self._calls, [each.type for each in self._parameters]
         batch.note_reads(self._query.effects.reads)
         await batch.begin_reading()

@@ -95,7 +95,7 @@ class WaitingWrite:
         else:
             loses_keys = (write.deletes or bool(changed)) and any(each.referenced_by for each in members)
         if loses_keys:
-            raise OutOfStepError(f'changes keys of "{write.table.name}" that other rows may refer to')
+            raise OutOfStepError(f'may change keys of "{write.table.name}" that other rows refer to')
         is_plain = write.partitions is None and write.triggers is None
         self.is_idempotent = write.command == UPDATE and is_plain and _is_idempotent(query, modify, changed)
         """Whether a run changes nothing that a later run with equal parameters does not set again."""

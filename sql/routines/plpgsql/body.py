@@ -15,7 +15,7 @@ from dsdb.sql.bind.scalars.routines.polymorphism import example_of, is_polymorph
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.condition_names import condition_error
-from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError, is_catchable
 from dsdb.sql.execute.operators.call_batches import Returned
 from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.parse.plpgsql.statements import parse_program
@@ -151,8 +151,11 @@ async def check(routine: RoutineDescriptor, execution: Execution) -> None:
     try:
         unit = await in_time(routine.body, check_all)
     except SqlError as error:
-        start = execution.text.find(routine.body)
-        error.position = start + error.position if start >= 0 and error.position else None
+        parsed = execution.parsed
+        if parsed is not None and error.position and routine.body in parsed.text:
+            error.position += parsed.start + parsed.text.find(routine.body)
+        else:
+            error.position = None
         raise
     execution.attempt.notices += unit.warnings
 
@@ -224,6 +227,10 @@ class PlpgsqlBody:
             await compiled.piece.step.for_set(run)
         except OutOfStepError as error:
             raise OutOfStepError(f"{compiled.name}{run.place} {str(error) or 'does more than to read'}") from None
+        except SqlError as error:
+            if not is_catchable(error):
+                raise
+            raise OutOfStepError(f"{compiled.name}{run.place} raises an error for some calls: {error.sqlstate}") from None
         finally:
             nesting.innermost = run.caller
         if has_implicit_result(unit):

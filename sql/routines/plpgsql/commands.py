@@ -62,7 +62,7 @@ def compile_command(statement: syntax.Command, scope: Scope) -> Step:
 async def _rows_for_set(run: SetRun, query: Query, wanted: int) -> tuple[SqlType, list[Sequence[Row]]]:
     """Do what `SetRun.rows` does, and set FOUND."""
     type_, found = await run.rows(query, wanted)
-    run.store(FOUND_SLOT, CallValues.of_items(BOOL, list(map(bool, found))))
+    run.store(FOUND_SLOT, CallValues.of_shared_items(BOOL, list(map(bool, found))))
     return type_, found
 
 
@@ -75,7 +75,7 @@ def _into_for_set(query: Query | DynamicQuery, into: syntax.Into, scope: Scope) 
         if is_checked and set(map(len, found)) != {1}:
             raise OutOfStepError("finds another number of rows than it needs")
         nulls = nulls_of(type_)
-        await run.assign_rows(targets, CallValues.of_items(type_, [rows[0] if rows else nulls for rows in found]))
+        await run.assign_rows(targets, CallValues.of_shared_items(type_, [rows[0] if rows else nulls for rows in found]))
 
     return for_set
 

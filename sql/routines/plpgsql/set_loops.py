@@ -88,15 +88,11 @@ class SetLoop(NamedTuple):
         calls, lengths = run.active, np.array(list(map(len, items)))
         if lengths.max() > run.batch.turns_left:
             raise OutOfStepError("has too many turns")
-        is_same = all(own is items[0] for own in items)
         for number in range(lengths.max()):
             run.jump_if(lengths[np.searchsorted(calls, run.active)] == number, self.end)
             if not len(run.active):
                 break
-            if is_same:
-                await assign(CallValues.same(type_, items[0][number], len(run.active)))
-            else:
-                await assign(CallValues.of_items(type_, [items[at][number] for at in np.searchsorted(calls, run.active).tolist()]))
+            await assign(CallValues.of_shared_items(type_, [items[at][number] for at in np.searchsorted(calls, run.active).tolist()]))
             await self._turn(run)
         # Calls that have jumped further also see FOUND.
         done, run.active = run.active, calls

@@ -7,7 +7,7 @@ A variable has a value for each call, and a statement runs for the *active* call
     END IF;
     NEW.changed := now();                0   2   4
 
-Exception handlers need no set form, because any error ends the trial.
+An error ends the trial, unless all calls of a block share it, and a handler takes it (`CommonError`).
 """
 
 from collections import defaultdict

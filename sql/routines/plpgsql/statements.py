@@ -11,8 +11,9 @@ from typing import assert_never
 
 from dsdb.sql.condition_names import codes_of, condition_error
 from dsdb.sql.errors import SqlError, is_catchable
-from dsdb.sql.execute.operators.call_values import Places
+from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.routines.batches.statements import CommonError
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
 from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement, Jump
 from dsdb.sql.routines.plpgsql.assignments import assigning, compile_assignment
@@ -138,7 +139,22 @@ def _with_handlers(guarded: Step, handlers: Sequence[syntax.Handler], scope: Sco
         finally:
             run.error = outer_error
 
-    return Step(lambda writer: writer.call_piece(run_guarded, None), 1, guarded.for_set)
+    async def for_set(run: SetRun) -> None:
+        count, effects = len(run.active), run.batch.effects
+        try:
+            await guarded.for_set(run)
+        except CommonError as common:
+            # Only an error of all the block's calls can be handled, and only before they have anything to undo.
+            handle = next((step for codes, step in compiled if _matches(codes, common.error.sqlstate)), None)
+            if handle is None or (len(run.active), run.batch.effects) != (count, effects):
+                raise
+            finish_error(error := common.error, run.frame.execution.catalog, run.frame.execution.access)
+            run.sql = None
+            run.store(state.slot, CallValues.same(TEXT, error.sqlstate, count))
+            run.store(message.slot, CallValues.same(TEXT, error.message, count))
+            await handle.step.for_set(run)
+
+    return Step(lambda writer: writer.call_piece(run_guarded, None), 1, for_set)
 
 
 def _compile_choice(statement: syntax.Choice, scope: Scope) -> Step:

@@ -30,6 +30,7 @@ from dsdb.sql.catalog.published_cuts import edited_with_cuts
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.functions.call_record import Call
+from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest
 from dsdb.sql.ports.speculation import SpeculationRecord
@@ -78,6 +79,8 @@ class Execution(msgspec.Struct, eq=False):
 
     # The statement.
     text: str = ""
+    parsed: ParsedStatement | None = None
+    """None for a nested statement."""
     plan: "Plan | None" = None
     tables: Set[int] = frozenset()
     """Ids of the tables in its plan."""

@@ -114,3 +114,11 @@ def test_concurrent_writers_leave_a_deferrable_key_unique(connection: Connection
     with ThreadPoolExecutor(4) as threads:
         assert sum(threads.map(write, range(4))) == 30
     assert connection.execute("SELECT count(*), count(DISTINCT n) FROM plain").fetchall() == [(30, 30)]
+
+
+@pytest.mark.parametrize("before", ["", "SELECT 1;\n", "SELECT /* a comment */ 1; -- and another\n"])
+def test_a_syntax_error_in_a_body_has_its_position_in_the_client_s_text(before: str) -> None:
+    text = f"{before}CREATE FUNCTION f() /* new */ RETURNS trigger LANGUAGE plpgsql AS $$BEGIN\nUPDATE t SET on = false; END$$"
+    with dsdb.connect(autocommit=True) as connection, pytest.raises(dsdb.ProgrammingError) as raised:
+        connection.execute(text)
+    assert raised.value.position == text.index("on = false") + 1

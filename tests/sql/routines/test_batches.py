@@ -93,6 +93,35 @@ def test_loops_and_execute_run_for_a_batch(db: Connection, body: str, logged: li
     assert [id_ for (id_,) in db.execute("SELECT id FROM log ORDER BY number LIMIT 6").fetchall()] == logged
 
 
+@pytest.mark.parametrize("setting", [None, "", "{f}"])
+def test_an_error_that_all_calls_catch_keeps_the_batch(db: Connection, setting: str | None) -> None:
+    guard = "BEGIN SELECT current_setting('app.ignored') INTO names; EXCEPTION WHEN OTHERS THEN END"
+    body = f"DECLARE names text[]; BEGIN {guard}; RETURN coalesce(trigger_name = ANY (names), false); END"
+    db.execute(f"CREATE FUNCTION is_ignored(trigger_name text) RETURNS bool LANGUAGE plpgsql AS $${body}$$")
+    add_trigger(db, "AFTER UPDATE", f"IF is_ignored(TG_NAME) THEN RETURN NULL; END IF; {LOGGING}")
+    (schema,) = one(db, "SHOW search_path")
+    with db.clone() as own:
+        own.execute(f"SET search_path = {schema}" + ("" if setting is None else f"; SET app.ignored = '{setting}'"))
+        assert f"Routine f: {ROWS} calls in 1 batch" in routine_lines(own, UPDATE)
+    assert one(db, "SELECT count(*) FROM log") == (0 if setting else ROWS,)
+
+
+def test_times_and_ids_of_a_batch_ascend_in_the_order_of_the_calls(db: Connection) -> None:
+    db.execute("CREATE TABLE timed (id uuid DEFAULT uuidv7(), at timestamptz DEFAULT clock_timestamp(), number int)")
+    add_trigger(db, "AFTER UPDATE", "; ".join([f"INSERT INTO timed (number) VALUES (2 * NEW.id - {less})" for less in (1, 0)]))
+    assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
+    ranks = "SELECT number, rank() OVER (ORDER BY id) by_id, rank() OVER (ORDER BY at) by_time, at FROM timed"
+    assert one(db, f"SELECT count(*) FROM ({ranks}) r WHERE number = by_id AND number = by_time AND at <= now()") == (2 * ROWS,)
+
+
+@pytest.mark.parametrize("remainder", [0, 1])
+def test_lastval_is_that_of_the_last_call(db: Connection, remainder: int) -> None:
+    db.execute("CREATE SEQUENCE tickets START 5001")
+    add_trigger(db, "AFTER UPDATE", f"IF NEW.id % 2 = {remainder} THEN PERFORM nextval('tickets'); ELSE {LOGGING}; END IF")
+    assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
+    assert one(db, "SELECT lastval()") == (ROWS // 2 + (0 if remainder else 5000),)
+
+
 def test_notifications_of_a_batch_keep_their_order(db: Connection) -> None:
     add_trigger(db, "AFTER UPDATE", "PERFORM pg_notify('changes', 'a' || NEW.id); PERFORM pg_notify('changes', 'b' || NEW.id)")
     with db.clone() as listener:
@@ -170,6 +199,7 @@ def test_explain_says_how_routines_ran(db: Connection) -> None:
     [
         ("BEFORE", "SELECT max(qty) INTO NEW.changed FROM t", 'uses "t", which the calling statement is writing'),
         ("AFTER", "INSERT INTO log (id) VALUES ((SELECT count(*) FROM log)); PERFORM FROM log", 'reads "log", which other calls write'),
+        ("AFTER", "BEGIN PERFORM 1 / (NEW.id - 9); EXCEPTION WHEN OTHERS THEN END", "raises an error for some calls: 22012"),
         ("AFTER", "EXECUTE 'SELECT ' || NEW.id", "has different texts"),
         ("AFTER", "FOR i IN 1..NEW.id LOOP NULL; END LOOP", "has too many turns"),
         ("AFTER", "LOOP NEW.id := NEW.id - 1; EXIT WHEN NEW.id < 0; END LOOP", "has too many turns"),
