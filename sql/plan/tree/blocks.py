@@ -170,7 +170,8 @@ def _rows_needed(select: Select, order: Order, wanted: float, total: float, scop
     """Return how many of a total of sorted rows a SELECT needs for its first results."""
     distinct_on = [with_columns(key, dict(select.outputs)) for key in select.distinct_on]
     keys = group_keys(select.group) or distinct_on or (select.values if select.is_distinct else [])
-    rows = wanted * total / max(scope.planning.groups(keys, total), 1.0) if keys else wanted
+    # Without a LIMIT, infinitely many rows are wanted, and 0 times as many is NaN.
+    rows = wanted * total / max(scope.planning.groups(keys, total), 1.0) if keys and total else wanted
     is_partial = bool(select.group) or len(order) < len(select.order)
     return rows + (total / max(scope.planning.groups(sorted_values(order), total), 1.0) if is_partial else 0.0)
 

@@ -402,3 +402,8 @@ def test_a_condition_that_names_no_column_may_differ_for_each_row_or_run(databas
     assert ROWS / 3 < answer(database, draws, "rows")[0][0] < 2 * ROWS / 3
     inner = "SELECT count(*) FROM visits WHERE site = s.id AND (SELECT owner FROM sites WHERE id = s.id) = 1"
     assert answer(database, f"SELECT ({inner}) FROM sites s WHERE id < 5 ORDER BY id", "rows") == [(0,), (100,), (0,), (0,), (100,)]
+
+
+def test_distinct_rows_are_sorted_although_none_are_expected(database):
+    query = "SELECT DISTINCT site FROM visits WHERE id IN (SELECT id FROM sites WHERE name = 'a' AND name = 'b') ORDER BY site"
+    assert answer(database, query, "auto") == []
