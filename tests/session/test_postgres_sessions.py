@@ -277,6 +277,24 @@ def test_the_end_of_a_session_is_an_error_for_its_client() -> None:
     run_with(test)
 
 
+def test_a_session_that_ends_after_its_statement_has_committed_says_so() -> None:
+    async def test(gateway: Gateway) -> None:
+        client = gateway.connect()
+        await client.open()
+        await client.ask(query("CREATE TABLE t (id int)"))
+        await client.stream.send_all(query("DO $$BEGIN INSERT INTO t VALUES (1); COMMIT; PERFORM pg_sleep(60); END$$"))
+        await (reader := gateway.connect()).open()
+        while "C SELECT 1" not in await reader.ask(query("TABLE t")):
+            pass
+        await reader.stream.aclose()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(partial(gateway.server.drain, grace_seconds=0))
+            assert await client.ask() == ["E 40003"]
+            await client.stream.aclose()
+
+    run_with(test)
+
+
 def test_a_statement_that_has_run_is_answered_whole_before_its_session_ends() -> None:
     async def test(gateway: Gateway) -> None:
         client = gateway.connect()

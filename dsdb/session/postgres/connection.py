@@ -80,6 +80,7 @@ from dsdb.sql.errors import (
     SqlConnectionError,
     SqlError,
     SqlSyntaxError,
+    UnknownOutcomeError,
 )
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement, Way
@@ -284,6 +285,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if self.session.ending is None:
             # Otherwise the error that ends the session follows at once.
             self.queue(error_response(error))
+        elif isinstance(error, UnknownOutcomeError):
+            # After 57P01, the client would repeat a statement that has committed.
+            self.session.ending = error
         self._side.fail(is_extended=running_id == _EXTENDED)
         self._owes_ready = running_id != _EXTENDED
 
