@@ -16,6 +16,7 @@ import enum
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
+from copy import copy
 from functools import cached_property, partial
 from typing import NamedTuple, TypeAlias, TypeVar
 
@@ -42,7 +43,7 @@ from dsdb.sql.resources.slices import slices
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.commands.sequences import numbers_on_trial
-from dsdb.sql.session.state.attempt import PAUSE_COST
+from dsdb.sql.session.state.attempt import PAUSE_COST, BatchCounts, Nesting
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source
 
@@ -246,7 +247,10 @@ async def on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) ->
     """Do work that has no effects if it returns None.  The same holds after an error, which an earlier row's trigger may precede."""
     if writing.is_disturbed:
         return None
-    count = len(notices := writing.run.execution.attempt.notices)
+    attempt = writing.run.execution.attempt
+    count = len(notices := attempt.notices)
+    nesting = attempt.nesting = attempt.nesting or Nesting()
+    counted = {name: copy(each) for name, each in nesting.batches.items()}
     with numbers_on_trial(writing.run.execution) as give_back:
         try:
             found = await work()
@@ -257,6 +261,8 @@ async def on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) ->
         if found is None:
             give_back()
             del notices[count:]
+            for name, each in nesting.batches.items():
+                each.take_back(counted.get(name) or BatchCounts(), "a row has failed, met another or left its partition")
     return found
 
 

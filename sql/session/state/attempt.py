@@ -64,6 +64,11 @@ class BatchCounts(msgspec.Struct):
     failures: int = 0
     obstacle: str = ""
 
+    def take_back(self, earlier: "BatchCounts", obstacle: str) -> None:
+        """Count the batches since an earlier state as one failure, because their results were dropped."""
+        if self.batches > earlier.batches:
+            self.calls, self.batches, self.failures, self.obstacle = earlier.calls, earlier.batches, self.failures + 1, obstacle
+
 
 class TrialNumbers(msgspec.Struct, eq=False):
     """Values of sequences, by the id and the generation of each."""

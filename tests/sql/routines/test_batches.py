@@ -171,6 +171,9 @@ def test_the_triggers_of_partitions_run_in_batches(db: Connection) -> None:
     lines = routine_lines(db, f"INSERT INTO t SELECT generate_series(1, {ROWS})")
     assert sorted(lines) == [f"Routine f: {ROWS} calls in 1 batch", f"Routine touch: {ROWS} calls in 2 batches"]
     assert one(db, "SELECT count(*), (SELECT count(*) FROM log WHERE id = number) FROM t WHERE changed = id") == (ROWS, ROWS)
+    add_trigger(db, "BEFORE UPDATE", "NEW.changed := 0", "reset")
+    [line] = [line for line in routine_lines(db, "UPDATE t SET id = id + 1000") if "reset" in line]
+    assert line == "Routine reset: one call at a time, because a row has failed, met another or left its partition"
 
 
 def test_deferred_triggers_run_in_batches_as_the_role_of_their_write(db: Connection) -> None:
