@@ -4,13 +4,12 @@ import itertools
 import operator
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from typing import TypeAlias
 
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.ir.properties import has_effects, has_volatile, needs_guard, reads_session
-from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Item, Relational, Select, TableInput, own_nodes
+from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Item, Relational, Select, TableInput, own_nodes, replace
 from dsdb.sql.ir.rewriting import Tree, columns_in, find_relations, relations_in
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of, constant
 from dsdb.sql.plan.assumptions import Assumptions

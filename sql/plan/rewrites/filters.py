@@ -3,7 +3,6 @@
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import replace
 from functools import partial
 
 from dsdb.sql.bind.queries.from_clause import push_down
@@ -38,6 +37,7 @@ from dsdb.sql.ir.relational import (
     SetOperator,
     SubQuery,
     TableInput,
+    replace,
 )
 from dsdb.sql.ir.rewriting import (
     column_names,

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterable, Set
-from dataclasses import replace
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped, window_calls
@@ -20,6 +19,7 @@ from dsdb.sql.ir.relational import (
     SubQueryKind,
     filler,
     quantified,
+    replace,
     sub_query,
 )
 from dsdb.sql.ir.rewriting import (

@@ -19,7 +19,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import find_relations, relations_in, with_children
-from dsdb.sql.ir.scalars import MIRRORED, AggregateCall, ColumnRef, Comparison, Constant, Parameter
+from dsdb.sql.ir.scalars import MIRRORED, AggregateCall, ColumnRef, Comparison, Constant, Parameter, Scalar, conjuncts_of
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.rewrites.conditions import (
     derive_from_disjunctions,
@@ -58,9 +58,9 @@ from dsdb.sql.types.sql_type import BOOL
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
 """Returns a node that gives the same rows; the node itself if it has nothing to change."""
 
-_WITH, _SUB_QUERIES, _DERIVED, _JOINS, _CLAUSES, _FILTERS, _WINDOWS = (1 << at for at in range(7))
+_WITH, _SUB_QUERIES, _DERIVED, _JOINS, _CLAUSES, _FILTERS, _WINDOWS, _INTRICATE = (1 << at for at in range(8))
 """What a node may have: WITH; sub-queries; a query or VALUES in FROM; joins; WHERE or HAVING; a table with filters that are not plain;
-windows and a LIMIT."""
+windows and a LIMIT; a condition that does more than compare a column with a column or a value."""
 _CONDITIONS = _JOINS | _CLAUSES | _FILTERS
 
 RULES: Sequence[tuple[Rule, int]] = (
@@ -73,16 +73,16 @@ RULES: Sequence[tuple[Rule, int]] = (
     (remove_unused_orders, _DERIVED),
     (merge_sub_queries, _DERIVED),
     # Before the normal form, which the remaining branch of a CASE then gets too.
-    (fold_known_values, _CONDITIONS),
+    (fold_known_values, _INTRICATE),
     # The later rules, and the constraints of spans, know only this form.
-    (normalise_conditions, _CONDITIONS),
-    (factor_disjunctions, _CONDITIONS),
-    (use_not_null, _FILTERS),
+    (normalise_conditions, _INTRICATE),
+    (factor_disjunctions, _INTRICATE),
+    (use_not_null, _INTRICATE),
     # A branch that remains of an OR may be all that the next rules need.
     (rule_out_contradictions, _CONDITIONS),
     # Conditions reach only the tables that no outer join extends.
     (make_joins_inner, _JOINS),
-    (derive_from_disjunctions, _CLAUSES),
+    (derive_from_disjunctions, _INTRICATE),
     (imply_equalities, _JOINS),
     (drop_pinned_keys, _JOINS | _WINDOWS),
     (push_filters, _JOINS | _CLAUSES),
@@ -94,7 +94,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     (limit_numbered_rows, _DERIVED),
     (imply_not_null, _JOINS | _CLAUSES),
     (defer_outputs, _DERIVED),
-    (order_conditions, _CONDITIONS),
+    (order_conditions, _INTRICATE),
     # Last, because a pushed condition no longer uses the columns of its item.
     (remove_unused_joins, _JOINS),
     (remove_unused_matches, _JOINS),
@@ -154,18 +154,33 @@ def _features(node: Relational, sources: Mapping[str, BaseSource]) -> int:
     found = _SUB_QUERIES * bool(node.sub_queries) | _WITH * bool(isinstance(node, Query) and node.ctes)
     table = node
     if isinstance(node, Block):
-        found |= _JOINS * bool(node.joins) | _CLAUSES * bool(isinstance(node, Select) and (node.where or node.having))
+        clauses = conjuncts_of(node.where) + conjuncts_of(node.having) if isinstance(node, Select) else []
+        found |= _JOINS * bool(node.joins) | _CLAUSES * bool(clauses)
         found |= _DERIVED * (not {Derived, ValuesList}.isdisjoint(map(type, node.items)))
-        if isinstance(node, Select) and node.limit and AggregateCall in map(type, node.scalar_nodes) and not node.group:
+        if isinstance(node, Select) and node.limit and AggregateCall in node.scalar_classes and not node.group:
             found |= _WINDOWS
+        for join in node.joins:
+            clauses += conjuncts_of(join.on)
+        if not all(map(_is_simple, clauses)):
+            found |= _INTRICATE
         table = node.first or node
     if not isinstance(table, TableInput):
         return found
     source, tested = sources[table.name], set()
+    if source.policy is not None or not all(map(_is_simple, source.filters)):
+        return found | _FILTERS | _INTRICATE * (table is node)
     for each in source.filters:
         # A plain filter compares a column with a value, and no other filter tests that column.
-        subject, value = each.operands if isinstance(each, Comparison) and each.operator in MIRRORED else (None, None)
-        if not isinstance(subject, ColumnRef) or subject.name in tested or type(value) not in (Constant, Parameter) or subject.type == BOOL:
+        subject, value = each.operands if isinstance(each, Comparison) else (None, None)
+        if not isinstance(subject, ColumnRef) or subject.name in tested or type(value) is ColumnRef:
             return found | _FILTERS
         tested.add(subject.name)
-    return found | _FILTERS * (source.policy is not None)
+    return found
+
+
+def _is_simple(condition: Scalar) -> bool:
+    """Tell whether a condition compares a column with a column or a value.  It is then in its normal form, and cannot fail."""
+    if not isinstance(condition, Comparison) or condition.operator not in MIRRORED:
+        return False
+    subject, value = condition.operands
+    return type(subject) is ColumnRef and type(value) in (ColumnRef, Constant, Parameter) and BOOL not in (subject.type, value.type)

@@ -1,7 +1,6 @@
 """The rules that remove what a query does not need: a clause, a sub-query, a join, or a column."""
 
 from collections.abc import Mapping, Set
-from dataclasses import replace
 from typing import Any
 
 from dsdb.sql.bind.queries.scope import BaseSource
@@ -24,6 +23,7 @@ from dsdb.sql.ir.relational import (
     SubQueryKind,
     TableInput,
     filler,
+    replace,
     sub_query,
 )
 from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, rewritten, with_columns, with_own_scalars, written_order

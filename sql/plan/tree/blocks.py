@@ -13,7 +13,6 @@ Invariants:
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 
 import msgspec
@@ -23,7 +22,7 @@ from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.ir.properties import has_volatile, is_group_aggregate, is_grouped, is_same, is_window_call, window_calls
-from dsdb.sql.ir.relational import Output, Select, TableInput, group_keys
+from dsdb.sql.ir.relational import Output, Select, TableInput, group_keys, replace
 from dsdb.sql.ir.rewriting import column_names, rewritten_by_level, with_columns, written_order
 from dsdb.sql.ir.scalars import (
     AggregateCall,
@@ -79,13 +78,17 @@ def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
         raise NoOrderError
     if all(column_of(element.value) for element in request.order):
         plan = _plan_clauses(_first_of_one_key(replace(select, order=request.order) if request.order else select, rest), scope, rest)
-    elif select.is_distinct or is_grouped(select) or window_calls(*select.results):
+    elif select.is_distinct or is_grouped(select) or _has_windows(select):
         raise NoOrderError
     else:
         # Only an index may give this order, because a sort here would evaluate it for rows that the outer query drops.
         order = with_sorted_values(request.order, partial(with_columns, values=dict(select.outputs)))
         plan = finished(plan_from(select, scope, rest._replace(order=order)), select, scope)
     return filtered(plan, kept, scope)
+
+
+def _has_windows(select: Select) -> bool:
+    return AggregateCall in select.scalar_classes and bool(window_calls(*select.results))
 
 
 def _has_order(select: Select, order: Order) -> bool:
@@ -110,7 +113,7 @@ def _first_of_one_key(select: Select, request: Request) -> Select:
 def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
     """Return the cheapest plan of a SELECT.  request: has all conditions on its FROM."""
     rows = min(rows_of(select.limit, scope, ALL_ROWS), request.rows) + rows_of(select.offset, scope, 0)
-    has_groups, has_windows = is_grouped(select), bool(window_calls(*select.results))
+    has_groups, has_windows = is_grouped(select), _has_windows(select)
     above, aggregates = _take(partial(_is_own_aggregate, own=set(select.item_columns)), select, scope) if has_groups else (select, {})
     above, windows = _take(_is_own_window, above, scope) if has_windows else (above, {})
 
@@ -179,7 +182,7 @@ def _rows_needed(select: Select, order: Order, wanted: float, total: float, scop
 def _ordered(select: Select, from_: From, scope: Scope, request: Request, completed: Callable[[Operator, Order], Operator]) -> Operator:
     """Plan a SELECT whose rows come in the order of a request.  Raises NoOrderError."""
     has_fixed_limit = select.limit is not None and not any(map(has_volatile, select.counts))
-    is_plain = len(select.order) == 1 and not (select.is_distinct or is_grouped(select) or window_calls(*select.results))
+    is_plain = len(select.order) == 1 and not (select.is_distinct or is_grouped(select) or _has_windows(select))
     if not (scope.planning.options.may_approximate and has_fixed_limit and is_plain):
         return completed(from_.plan(request), request.order)
     source = from_.plan(request._replace(order=(as_approximate(request.order[0]),)))

@@ -170,11 +170,13 @@ def _cost_class(condition: Scalar) -> int:
 
 def projected(source: Operator, outputs: Sequence[tuple[str, Scalar]], scope: Scope, *, keeps_source: bool = False) -> Operator:
     """Return a plan that computes bound outputs, each with its name, for the rows of another."""
-    unchanged = [name for name, value in outputs if type(value) is ColumnRef and value.name == name]
-    is_whole_row = isinstance(source, Scan) and len(unchanged) == len(outputs) and tuple(unchanged) == source.columns
-    if (not outputs) if keeps_source else is_whole_row:
+    if keeps_source and not outputs:
         return source
-    if not keeps_source and scope.planning.only_numbers and not source.estimate.is_single:
+    picked = tuple([value.name for _, value in outputs if type(value) is ColumnRef])
+    only_picks = len(picked) == len(outputs)
+    if only_picks and not keeps_source and isinstance(source, Scan) and picked == source.columns == tuple([name for name, _ in outputs]):
+        return source
+    if not (only_picks or keeps_source) and scope.planning.only_numbers and not source.estimate.is_single:
         source, outputs = _numbered(source, outputs, scope)
     known = frozenset(source.columns)
     values = tuple(

@@ -17,8 +17,8 @@ BUDGETS = {
     "SELECT name FROM customer WHERE id = 7": 19_038,
     "SELECT id, total FROM orders WHERE customer_id = 7": 25_932,
     "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 31_211,
-    f"{JOIN} WHERE o.id = 7": 78_514,
-    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 97_599,
+    f"{JOIN} WHERE o.id = 7": 77_559,
+    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 96_654,
 }
 COUNTED = ("dsdb_sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
 
