@@ -75,8 +75,12 @@ def _awaiting(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) 
     # The first row runs the uncorrelated sub-queries alone, or each row of its batch would.
     first = width if all(subplan.arguments.columns for subplan in subplans) else 1
     calls = shared_calls(step, columns, evaluate)
+    # Waiting for a cached result costs as much as reading a row.  The runs of correlated sub-queries count their own work.
+    only_recalls = bool(subplans) and not any(subplan.arguments.columns for subplan in subplans)
 
     async def rows_of(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        if only_recalls:
+            run.meter.spend(len(rows))
         if calls and (together := await calls.together(rows, run)) is not None:
             return together
         found: list[Any] = []

@@ -407,3 +407,8 @@ def test_a_condition_that_names_no_column_may_differ_for_each_row_or_run(databas
 def test_distinct_rows_are_sorted_although_none_are_expected(database):
     query = "SELECT DISTINCT site FROM visits WHERE id IN (SELECT id FROM sites WHERE name = 'a' AND name = 'b') ORDER BY site"
     assert answer(database, query, "auto") == []
+
+
+def test_rows_that_wait_for_a_cached_sub_query_count_against_the_budget(database):
+    query = "SELECT id FROM visits WHERE id <= 4000 AND (code = '' OR id IN (SELECT -id FROM sites WHERE id = 5)) ORDER BY id LIMIT 1"
+    assert "Given Up" in plan(database, query)
