@@ -51,8 +51,8 @@ def test_an_estimate_near_the_budget_soon_gets_all_of_it() -> None:
 
 
 def test_the_second_run_makes_a_short_trial() -> None:
-    assert _tries(10, 3, duckdb_runs=16) == [(2, 1_000), (3, BUDGET)]
-    assert _tries(10**6, 17, duckdb_runs=16) == [(2, 1_000), (17, 2_000)]
+    assert _tries(10, 3, duckdb_runs=16) == [(2, 4_000), (3, BUDGET)]
+    assert _tries(10**6, 17, duckdb_runs=16) == [(2, 4_000), (17, 2_000)]
 
 
 def test_a_failed_trial_is_repeated_at_once_only_with_other_parameters() -> None:
