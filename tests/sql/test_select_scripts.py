@@ -75,7 +75,8 @@ def test_script_as_graphs_of_stages(path: pathlib.Path, way: str, monkeypatch: p
                 command = block.partition("\n---")[0]
                 if _sql(command)[0] and not _sql(command)[0].startswith("explain "):
                     in_order = list if _is_ordered(_sql(command)[0]) else sorted
-                    assert in_order(await _run(session, command)) == in_order(block.partition("\n---\n")[2].split("\n")), command
+                    found, expected = await _run(session, command), block.partition("\n---\n")[2].split("\n")
+                    assert in_order(_without_last_digits(found)) == in_order(_without_last_digits(expected)), command
             return session.runner.graphs
 
     monkeypatch.setattr(Sizes, "broadcast_cost", lambda *_: WAYS[way])
@@ -86,6 +87,13 @@ def test_script_as_graphs_of_stages(path: pathlib.Path, way: str, monkeypatch: p
     exchanging = [graph for graph in graphs if any(each.kind in kinds for stage in graph.stages for each in stage.exchanges)]
     assert graphs
     assert len(exchanging) >= EXCHANGING_MIN.get((path.stem, way), 0)
+
+
+def _without_last_digits(lines: list[str]) -> list[str]:
+    """Round the floats of a result.  Their last digit depends on the order in which the nodes' partial aggregates arrive."""
+    if not lines or ":double precision" not in lines[0]:
+        return lines
+    return [re.sub(r"\d+\.\d+", lambda number: f"{float(number[0]):.13g}" if len(number[0]) > 15 else number[0], line) for line in lines]
 
 
 def _is_ordered(sql: str) -> bool:
