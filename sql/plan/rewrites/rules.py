@@ -68,10 +68,11 @@ RULES: Sequence[tuple[Rule, int]] = (
     (inline_common_tables, _WITH),
     (filter_common_tables, _WITH),
     (inline_values, _SUB_QUERIES),
-    (unpack_arrays, _SUB_QUERIES),
     (join_compared_rows, _SUB_QUERIES),
     (remove_unused_orders, _DERIVED),
     (merge_sub_queries, _DERIVED),
+    # After the merge, which brings further conditions.
+    (unpack_arrays, _SUB_QUERIES),
     # Before the normal form, which the remaining branch of a CASE then gets too.
     (fold_known_values, _INTRICATE),
     # The later rules, and the constraints of spans, know only this form.

@@ -51,6 +51,12 @@ EFFECTS = [
     ("remove_unused_matches", "engine", "SELECT DISTINCT u.name FROM users u JOIN posts p ON p.tenant = u.tenant", "EXISTS"),
     ("inline_values", "rows", "SELECT id FROM posts WHERE author = (SELECT 3)", "(author = 3)"),
     ("unpack_arrays", "rows", "SELECT id FROM posts WHERE stars = ANY (ARRAY(SELECT size FROM tasks))", "Unique"),
+    (
+        "unpack_arrays",
+        "rows",
+        "SELECT id FROM (SELECT id FROM posts WHERE stars = ANY (ARRAY(SELECT size FROM tasks))) merged",
+        "Unique",
+    ),
     ("compare_with_extremes", "rows", "SELECT id, EXISTS (SELECT FROM posts WHERE author < u.id) FROM users u", "InitPlan"),
     (
         "make_joins_inner",
