@@ -248,8 +248,9 @@ class Simulation:
         return sorted(node.parts.store.descriptors(), key=lambda desc: desc.start_key)
 
     async def list_keys(self) -> list[bytes]:
-        """Return keys for the lists: two in each range of `counters`, after its first row.  These ranges are the last ones."""
-        starts = [desc.start_key for desc in self.descriptors()[-COUNTERS:]]
+        """Return keys for the lists: two after each row of `counters`, whose ranges are the last ones.  The host may not have them all."""
+        last = self.descriptors()[-1].start_key
+        starts = [last[:-1] + bytes([number]) for number in range(COUNTERS)]
         return [start + b"\xff" + bytes([number]) for number in range(LISTS // COUNTERS) for start in starts]
 
     async def patiently(self, host: int, text: str, *values: int, limit_s: float = 60) -> list[tuple[Any, ...]]:
