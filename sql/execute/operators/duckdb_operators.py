@@ -6,8 +6,7 @@
 A query whose lookups may have met a very common value gets one more short trial in between, with a plan for such values.
 
 An estimate that is too low costs the budget, about one query in DuckDB, and less and less often.  One that is too high costs some
-runs in DuckDB, between which the row executor tries with a growing part of the budget.  The second run makes a short trial in any
-case, which finds out if an input is empty or far smaller than expected.
+runs in DuckDB, between which the row executor tries with a growing part of the budget.
 
 DuckDB refuses some queries, has narrower numbers, and evaluates expressions for more rows.  So if it fails, the row executor decides.
 
@@ -51,9 +50,7 @@ with deferrable_imports():
 DUCKDB_RUNS_MAX = 64
 """The row executor tries a query again after this many runs in DuckDB, at the latest."""
 FULL_BUDGET_RUNS = 32
-"""A query that is expected to exceed its budget by far gets all of it only after this many runs in DuckDB, and a part after fewer."""
-PROBE_COST_MAX = 4 * DUCKDB_COST
-"""The short trial of a second run gets half the budget, but at most so much: about 10 ms, once for a plan."""
+"""A query that is expected to exceed its budget gets all of it only after this many runs in DuckDB, and a part after fewer."""
 REPEATED_RUNS = 8
 """Once a query has used up its budget, so many further runs with the same parameters go to DuckDB: the tables have hardly changed."""
 RECHECK_COST = 1_000_000
@@ -83,13 +80,9 @@ class Trials:
         self._adaptive, self._compile = adaptive, compile_
         self._rows_of = compile_.rows(adaptive.by_rows)
         self._is_unlikely = adaptive.is_unlikely
-        self._parts = min(max(int(adaptive.estimate.cost / adaptive.budget), 1) ** 2, FULL_BUDGET_RUNS)
-        """An unlikely trial begins with one of so many parts of the budget.  An estimate that is near the budget may well be too high."""
         self.duckdb_runs = adaptive.duckdb_runs
         """How many of the next runs go straight to DuckDB."""
-        second = min(max(adaptive.budget // 2, DUCKDB_COST), PROBE_COST_MAX)
-        self._probes = [DUCKDB_COST if adaptive.may_end_early else 0, second if adaptive.duckdb_runs > 1 else 0]
-        """The budget of a short trial for each of the next runs, although the estimate is against it; 0 for none."""
+        self._may_end_early = adaptive.may_end_early
         self._failures = 0
         """Tries that have failed since the last success."""
         self._repeats, self._failed_parameters = 0, 0
@@ -103,8 +96,7 @@ class Trials:
 
     async def rows(self, run: Run) -> list[Row] | None:
         """Return the query's rows, or None if DuckDB must run it."""
-        probe = self._probes.pop(0) if self._probes else 0
-        is_probe = probe > 0 and self._is_unlikely
+        is_probe, self._may_end_early = self._may_end_early, False
         if self.duckdb_runs and not is_probe:
             self.duckdb_runs -= 1
             if self.duckdb_runs >= self._repeats or _hash_of_parameters(run) == self._failed_parameters:
@@ -112,8 +104,8 @@ class Trials:
             self.duckdb_runs = 0
         budget = self._budget
         if self._is_unlikely:
-            budget = min(max(budget * 2**self._failures // self._parts, DUCKDB_COST), budget)
-        trial = run.with_budget(probe if is_probe else budget)
+            budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, DUCKDB_COST), budget)
+        trial = run.with_budget(DUCKDB_COST if is_probe else budget)
         try:
             rows = await self._rows_of(trial, ALL)
         except InfiniteFieldError:
@@ -121,7 +113,7 @@ class Trials:
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError) as error:
             clear_frames(error)
             if is_probe:
-                self.duckdb_runs = max(self.duckdb_runs - 1, 0)
+                self.duckdb_runs -= 1
                 return None
             # DuckDB can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures = min(self._failures + 1, DUCKDB_RUNS_MAX.bit_length())

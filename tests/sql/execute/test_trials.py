@@ -19,7 +19,7 @@ from tests.sql.conformance import LocalDatabase
 BUDGET = 64_000
 
 
-def _tries(cost: int, runs: int, estimate: float = 1e6, duckdb_runs: int = 1) -> list[tuple[int, int]]:
+def _tries(cost: int, runs: int) -> list[tuple[int, int]]:
     """Return the number and the budget of each run that tries the rows of a query, which cost so much."""
     unused, tries = cast(Any, None), list[tuple[int, int]]()
     number = 0
@@ -29,9 +29,7 @@ def _tries(cost: int, runs: int, estimate: float = 1e6, duckdb_runs: int = 1) ->
         run.meter.spend(cost)
         return []
 
-    adaptive = Adaptive(
-        columns=(), estimate=Estimate(1, estimate), by_rows=unused, in_duckdb=unused, budget=BUDGET, duckdb_runs=duckdb_runs
-    )
+    adaptive = Adaptive(columns=(), estimate=Estimate(1e6, 1e6), by_rows=unused, in_duckdb=unused, budget=BUDGET, duckdb_runs=1)
     trials = Trials(adaptive, SimpleNamespace(rows=lambda _: produce))
     while (number := number + 1) <= runs:
         trio.run(trials.rows, Run(unused, (), unused, Meter(ALL, False, Pace())))
@@ -44,15 +42,6 @@ def test_the_budget_grows_with_the_runs_in_duckdb() -> None:
 
 def test_a_query_that_was_overestimated_stays_with_the_rows() -> None:
     assert _tries(3_000, 7) == [(2, 2_000), (5, 4_000), (6, BUDGET), (7, BUDGET)]
-
-
-def test_an_estimate_near_the_budget_soon_gets_all_of_it() -> None:
-    assert _tries(BUDGET // 2, 3, estimate=1.5 * BUDGET) == [(2, BUDGET), (3, BUDGET)]
-
-
-def test_the_second_run_makes_a_short_trial() -> None:
-    assert _tries(10, 3, duckdb_runs=16) == [(2, 4_000), (3, BUDGET)]
-    assert _tries(10**6, 17, duckdb_runs=16) == [(2, 4_000), (17, 2_000)]
 
 
 def test_a_failed_trial_is_repeated_at_once_only_with_other_parameters() -> None:
