@@ -350,7 +350,7 @@ class RouteWithTriggers(Route, BatchStep):
 
 
 class _WriteCompleted(WriteStep):
-    """The rest of a batch of `RouteWithTriggers`."""
+    """Writes the rows of a batch after `RouteWithTriggers` has fired their BEFORE triggers."""
 
     def __init__(self, route: RouteWithTriggers) -> None:
         self._route = route

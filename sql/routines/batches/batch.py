@@ -175,7 +175,7 @@ class Batch:
     # ---- What the calls do ----
 
     def _count_effect(self, order: Places) -> tuple[int, int]:
-        """Return where the last call's effect stands among all that single calls would have."""
+        """Count a statement with an effect.  Return a key that sorts it as single calls would run its last call."""
         self.effects += 1
         return int(order[-1]), self.effects
 
@@ -338,7 +338,7 @@ async def run_batch(
 
 
 def _only_computes(nesting: Nesting) -> bool:
-    """Tell whether the calls of a batch may neither read nor have effects, as single ones in their place."""
+    """Tell whether a new batch begins within `Nesting.only_computing`, so that it may neither read nor write."""
     return nesting.depth + 1 >= nesting.computing_depth
 
 

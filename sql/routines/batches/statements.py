@@ -125,7 +125,7 @@ class SetStatement:
         except SqlError as error:
             effects = self._query.effects
             is_fixed = all(each.is_same for each in self._parameters) and not (effects.has_volatile or effects.routines)
-            # A lack of resources may be the batch's alone.
+            # Single calls need less memory, so they might not get this error.
             if is_fixed and is_catchable(error) and not error.sqlstate.startswith(_RESOURCE_CLASSES):
                 raise CommonError(error) from None
             raise

@@ -130,7 +130,7 @@ class Nesting(msgspec.Struct, eq=False):
 
     @contextmanager
     def only_computing(self) -> Iterator[None]:
-        """Let the calls that begin meanwhile only compute, because they run out of their turn."""
+        """Forbid statements and notices in the calls that begin within, because these calls run in a changed order."""
         earlier, self.computing_depth = self.computing_depth, min(self.computing_depth, self.depth + 1)
         try:
             yield
