@@ -19,6 +19,7 @@ from dsdb.sql.ir.scalars import (
     IsNull,
     Not,
     Or,
+    Parameter,
     Scalar,
     case_of,
     column_of,
@@ -32,7 +33,7 @@ from dsdb.sql.ir.scalars import (
     negated,
 )
 from dsdb.sql.plan.rewrites.context import Context, changed
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.sql_type import BOOL, SqlType
 
 BRANCHES_MAX = 64
 """Longest OR, in branches, from which conditions are derived."""
@@ -201,18 +202,49 @@ def factor_disjunctions(node: Relational, context: Context) -> Relational:
 
     WHERE (a = 1 AND b = 2) OR (a = 1 AND b = 3)     ─▶   WHERE a = 1 AND (b = 2 OR b = 3)
     WHERE (a = 1 AND b = 2) OR a = 1                 ─▶   WHERE a = 1
+    WHERE (a = $1 AND b = 2) OR (a = $2 AND c = 3)   ─▶   WHERE a = $1 AND (b = 2 OR c = 3)      for runs in which $2 equals $1
     """
-    return context.with_conditions(node, lambda conditions: [part for each in conditions for part in _factors(each)])
+
+    def factors(condition: Scalar) -> list[Scalar]:
+        return _factors_of_equal_parameters(condition, context) or _factors(condition) or [condition]
+
+    return context.with_conditions(node, lambda conditions: [part for each in conditions for part in factors(each)])
+
+
+def _factors_of_equal_parameters(condition: Scalar, context: Context) -> list[Scalar]:
+    """Return the factors that an OR has only because some parameters are equal.  Drivers send one for each use of a value."""
+    values = context.assumptions.values
+    if values is None or not isinstance(condition, Or) or And not in map(type, condition.operands):
+        return []
+    first: dict[tuple[SqlType, str], Parameter] = {}
+    repeated: dict[int, int] = {}
+
+    def unified(node: Scalar) -> Scalar | None:
+        if not isinstance(node, Parameter) or node.number < 1 or not context.knows(node):
+            return node if isinstance(node, SubQuery) else None
+        # Equal values may have different spellings, such as 1.0 and 1.00.
+        earlier = first.setdefault((node.type, repr(values[node.number - 1])), node)
+        if earlier.number == node.number:
+            return node
+        repeated[node.number - 1] = earlier.number - 1
+        return earlier
+
+    with_first = rewritten(condition, unified)
+    if not repeated or len(found := _factors(with_first)) <= len(_factors(condition)):
+        return []
+    context.assumptions.observe(lambda parameters: all(repr(parameters[one]) == repr(parameters[other]) for one, other in repeated.items()))
+    return found
 
 
 def _factors(condition: Scalar) -> list[Scalar]:
+    """Return the conjuncts that are equivalent to an OR; none if its branches share nothing."""
     if not 2 <= len(branches := disjuncts_of(condition)) <= BRANCHES_MAX:
-        return [condition]
+        return []
     parts = list(map(conjuncts_of, branches))
     common = _common([list(filter(_is_plain, each)) for each in parts])
     # The factors may move apart, so none may be the guard of another.
     if not common or has_volatile(condition) or needs_guard(condition):
-        return [condition]
+        return []
     rests = [conjunction([part for part in each if part not in common]) for each in parts]
     return common if None in rests else [*common, connected(Or, list(filter(None, rests)))]
 
