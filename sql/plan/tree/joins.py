@@ -347,8 +347,27 @@ class _JoinSearch:
             if not plans:
                 raise NoOrderError
             plan = plans[0] if len(plans) == 1 else min(plans, key=self._cost)
+            plan = self._with_skipped_rows(plan, outer, item, on) if self._order and not outer.estimate.is_single else plan
         left = tuple([condition for condition in joined.conditions if not condition.names <= names])
         return _Joined(filtered(plan, _nodes(after), self._scope), names, tuple([each for each in joined.items if each != at]), left)
+
+    def _with_skipped_rows(self, join: Operator, outer: Operator, item: _Item, on: Sequence[_Condition]) -> Operator:
+        """Raise the startup cost of a join that keeps few values of the column that orders its source.
+
+        The rows of such a value lie together, so the join drops many others before its first row.
+        """
+        name, estimate = column_of(self._order[0].value), join.estimate
+        pairs = [set(map(column_of, each.node.operands)) for each in on if comparator_of(each.node) is Comparator.EQ]
+        keys = next((pair for pair in pairs if name in pair), None)
+        if name is None or keys is None or estimate.rows >= outer.estimate.rows or not (values := self._scope.planning.distinct(name)):
+            return join
+        kept_share = estimate.rows / outer.estimate.rows
+        filters = self._scope.planning.sources[item.node.name].filters if isinstance(item.node, TableInput) else ()
+        # A condition on the key itself keeps neighbouring values.  Those that other conditions keep are spread evenly.
+        stretches = max(values * kept_share, 1.0) if keys.isdisjoint(column_names(filters)) else 1.0
+        skipped_share = (1 - kept_share) / (stretches + 1)
+        startup = estimate.startup + (estimate.cost - estimate.startup) * skipped_share
+        return msgspec.structs.replace(join, estimate=estimate._replace(startup=startup))
 
     def _plan(self, at: int, conditions: Sequence[_Condition], ordered: Request, scope: Scope) -> Operator:
         key = (at, ordered.order, ordered.rows, *scope.outer.items(), *(id(condition.node) for condition in conditions))

@@ -71,3 +71,21 @@ def test_a_join_that_only_repeats_rows_stops_at_the_first_match(database, clause
 def test_a_lookup_of_a_common_value_changes_over_to_the_hashed_keys(database):
     exists = "EXISTS (SELECT FROM visits WHERE site = s.id AND (id = 2 OR id + 0 = 4 AND id < 1000))"
     assert visits_read(database, f"SELECT id FROM sites s WHERE id < 4 AND (name = '' OR {exists})", "rows") < ROWS // 4
+
+
+@pytest.mark.parametrize("condition", ["s.name LIKE 'site 994%'", "s.name LIKE 'site 794%' OR s.id >= 877"])
+def test_a_join_that_keeps_few_values_of_the_order_does_not_read_the_values_before_them(database, condition):
+    joined = "sites s JOIN visits a ON a.site = s.id JOIN visits b ON b.site = s.id"
+    query = f"SELECT s.id, a.id, b.id FROM {joined} WHERE {condition} ORDER BY s.id, a.id, b.id LIMIT 20"
+    assert visits_read(database, query) < ROWS // 10
+
+
+def test_an_or_is_factored_only_for_runs_whose_parameters_are_equal(database):
+    query = "SELECT count(*) FROM visits WHERE site = ? AND seconds < 15000 OR site = ? AND id > 15000"
+    site_of = {each: 1 if each % 2 else each // 2 % 999 + 2 for each in range(1, ROWS + 1)}
+    database.execute("SET executor = auto")
+    shown = "\n".join(line for (line,) in database.execute(f"EXPLAIN {query}", [7, 7]).fetchall())
+    assert shown.count("site = 7") == 1, shown
+    for one, other in [(7, 7), (7, 9), (9, 9), (9, 7)]:
+        rows = [each for each, site in site_of.items() if (site == one and each * 7919 % ROWS < 15000) or (site == other and each > 15000)]
+        assert database.execute(query, [one, other]).fetchall() == [(len(rows),)]
