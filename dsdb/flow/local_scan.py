@@ -27,7 +27,7 @@ from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.requests import Reply, VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
 from dsdb.sql.duckdb.runtime.spool import SPARE
-from dsdb.sql.ports.stages import FragmentCounts, StageReport, TableScan
+from dsdb.sql.ports.stages import LOCAL_SPANS_MAX, FragmentCounts, StageReport, TableScan
 from dsdb.sql.resources.memory_budget import Holding, clear_frames, tied
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
@@ -133,11 +133,17 @@ class LocalReader:
         self._too_large: dict[tuple[object, ...], None] = {}
 
     async def has(self, scans: Sequence[TableScan]) -> bool:
-        """Say whether this node has replicas of all ranges of the scans, unless they were too large before.  Raises KvError."""
+        """Say whether this node has replicas of all ranges of the scans.  Raises KvError.
+
+        It says no if the scans were too large before, or if one of them lists many keys that other nodes lead.
+        """
         if _name(scans) in self._too_large or any(_name([scan]) in self._too_large for scan in scans):
             return False
         for scan in scans:
-            if not all(self._is_here(entry) for entry, _ in await self._router.split_spans(scan.spans)):
+            entries = [entry for entry, _ in await self._router.split_spans(scan.spans)]
+            if not all(map(self._is_here, entries)):
+                return False
+            if len(scan.spans) > LOCAL_SPANS_MAX and not all(self._store.holds_lease(entry.desc.range_id) for entry in entries):
                 return False
         return True
 

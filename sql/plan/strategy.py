@@ -32,7 +32,7 @@ from dsdb.sql.plan.runs.late_materialisation import KeysFirst, plan_keys_first
 from dsdb.sql.plan.runs.semi_joins import estimates, plan_semi_joins
 from dsdb.sql.plan.runs.stages import leaf_scan, leaf_stage, row_count
 from dsdb.sql.ports.stage_graph import StageGraph, Workers
-from dsdb.sql.ports.stages import ColumnCall, KeyEdge, LeafStage, TableScan
+from dsdb.sql.ports.stages import LOCAL_SPANS_MAX, ColumnCall, KeyEdge, LeafStage, TableScan
 from dsdb.sql.ports.transactions import StageRunner
 from dsdb.sql.resources.worker_thread import are_heavy, run_in_thread, run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
@@ -42,8 +42,6 @@ with deferrable_imports():
     from dsdb.sql.plan.exchanges.one_node import groups_joins_by_texts, with_local_early_groups
     from dsdb.sql.plan.exchanges.printing import GraphRequest, PlannedGraph, plan_graph
 
-LOCAL_SPANS_MAX = 16
-"""More spans of one table, of keys that were listed, are read where they are led: a local scan asks the leaseholder for each."""
 LARGE_ROWS_MIN = 1_000_000
 """One node reads and joins fewer rows in about the time that the tasks of a graph take to start."""
 GATHERED_ROWS_MAX = 50_000
@@ -52,6 +50,8 @@ GATHERED_SHARE_MAX = 0.5
 """A graph gains nothing over local replicas if one node gets more than this share of the rows in the end."""
 EARLY_GROUPS_ROWS_MIN = 500_000
 """One node groups fewer rows in about the time that it takes to estimate and plan early groups."""
+SLICED_ROWS_MIN = 16_384
+"""A leaf scans small slices first, so that a large result begins soon.  Each costs a query in DuckDB, so a smaller result does without."""
 _USES_TIMES, _GRAPH, _GROUPS_BY_TEXTS = "uses statement values", "graph", "groups by texts"
 """Keys of `SelectPlan.memos`."""
 
@@ -141,7 +141,7 @@ class Strategist(msgspec.Struct, frozen=True):
         plan = query.plain or query
         scans = await self._scans(plan)
         table_rows = self._table_rows(plan, scans)
-        is_local = all(len(scan.spans) <= LOCAL_SPANS_MAX for scan in scans) and await self.runner.has_local_replicas(scans)
+        is_local = await self.runner.has_local_replicas(scans)
         has_help = self.runner.machines() > 1
         may_gain = not is_local or self.distribute is Distribute.ALWAYS or (has_help and sum(table_rows.values()) >= LARGE_ROWS_MIN)
         if may_gain and (graph := await self.graph(query, is_local=is_local)) is not None:
@@ -229,7 +229,11 @@ class Strategist(msgspec.Struct, frozen=True):
         limit, offset = row_count(query.limit, parameters, "LIMIT"), row_count(query.offset, parameters, "OFFSET")
         enough = None if limit is None else limit + (offset or 0)
         stage = leaf_stage(leaf, parameters, limit=enough, ordered=query.in_key_order, statistics_of=self.statistics_of)
-        keys_first = plan_keys_first(leaf, parameters, self.statistics_of) if limit is None and stage.scan.spans else None
+        statistics, keys_first = self.statistics_of(leaf.table), None
+        if limit is None and stage.scan.spans and leaf.filters and statistics is not None and statistics.rows > SLICED_ROWS_MIN:
+            known = estimate_leaf(leaf, parameters, statistics, None)
+            keys_first = plan_keys_first(leaf, parameters, known)
+            stage = msgspec.structs.replace(stage, is_partial=True) if known.rows < SLICED_ROWS_MIN else stage
         return StreamLeaf(plan=query, stage=stage, limit=limit, offset=offset, keys_first=keys_first)
 
     async def _scans(self, plan: SelectPlan) -> tuple[TableScan, ...]:

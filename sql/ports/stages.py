@@ -15,6 +15,8 @@ from dsdb.storage.keys import Span
 
 WIDE_BYTES = 1 << 10
 """Values of this size stay out of DuckDB where possible (`passed_columns`).  Only the gateway does that, so they are not repartitioned."""
+LOCAL_SPANS_MAX = 16
+"""More spans of one table, of keys that were listed, are read where they are led: a local scan asks the leaseholder for each."""
 
 
 class ColumnBound(msgspec.Struct, frozen=True, array_like=True):

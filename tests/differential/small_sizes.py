@@ -138,6 +138,7 @@ def small_sizes(seed: int = 1) -> Iterator[None]:
             (late_materialisation, "ROWS_MIN", 1),
             (late_materialisation, "LOOKUP_ROWS", 1),
             (late_materialisation, "SPARED_COLUMNS_MIN", 0),
+            (strategy, "SLICED_ROWS_MIN", 1),
             (strategy, "plan_keys_first", _materialise_late_sometimes),
             (local_scan.LocalReader, "has", _run_locally_sometimes),
             (query_runner, "STEPS_ROWS_MIN", 4),

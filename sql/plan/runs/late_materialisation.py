@@ -13,8 +13,7 @@ import msgspec
 
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan
-from dsdb.sql.plan.estimates.estimate import estimate_leaf
-from dsdb.sql.plan.estimates.selectivity import StatisticsOf
+from dsdb.sql.plan.estimates.estimate import LeafEstimate
 from dsdb.sql.plan.runs.stages import leaf_stage
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.table.table_rows import rows_of
@@ -36,19 +35,16 @@ class KeysFirst(msgspec.Struct, frozen=True, kw_only=True):
     keys_max: int
 
 
-def plan_keys_first(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> KeysFirst | None:
-    """Plan the first step if it spares much.  Raises SqlErrors about a parameter's value."""
-    statistics = statistics_of(leaf.table)
-    if statistics is None or statistics.rows < ROWS_MIN or not leaf.filters or leaf.access.is_point or leaf.group is not None:
+def plan_keys_first(leaf: LeafPlan, parameters: Sequence[Datum], known: LeafEstimate) -> KeysFirst | None:
+    """Plan the first step of a leaf with conditions, if it spares much.  Raises SqlErrors about a parameter's value."""
+    expected_max = int(known.rows_read / LOOKUP_ROWS)
+    if known.rows_read < ROWS_MIN or known.rows > expected_max or leaf.access.is_point or leaf.group is not None:
         return None
     keys = _keys_of(leaf)
     if keys is None:
         return None
-    known = estimate_leaf(leaf, parameters, statistics, None)
-    expected_max = int(known.rows_read / LOOKUP_ROWS)
-    if known.rows_read < ROWS_MIN or known.rows > expected_max:
-        return None
-    return KeysFirst(leaf=keys, stage=leaf_stage(keys, parameters), keys_max=2 * expected_max)
+    stage = msgspec.structs.replace(leaf_stage(keys, parameters), is_partial=True)
+    return KeysFirst(leaf=keys, stage=stage, keys_max=2 * expected_max)
 
 
 def _keys_of(leaf: LeafPlan) -> LeafPlan | None:

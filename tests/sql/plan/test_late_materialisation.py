@@ -8,6 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.plan.runs import late_materialisation
 
 ROWS = 100_000
@@ -66,3 +67,18 @@ def test_late_materialisation_sees_own_writes(connection: Connection) -> None:
         found = cursor.execute(f"SELECT {COLUMNS} FROM wide WHERE customer = 7").fetchall()
         assert {row[0] for row in found} == {-1, 3, 25_007, 50_007, 75_007}
         cursor.execute("ROLLBACK")
+
+
+@pytest.mark.parametrize(("condition", "queries"), [("customer < 100", 1), ("customer >= 100", 3)])
+def test_only_a_large_result_is_scanned_in_growing_slices(connection, monkeypatch, condition, queries):
+    runs, run = [], DuckdbRunner.run
+    monkeypatch.setattr(DuckdbRunner, "run", lambda *given, **named: runs.append(given) or run(*given, **named))
+    connection.execute(f"SELECT id FROM wide WHERE {condition}").fetchall()
+    assert len(runs) == queries
+
+
+def test_many_keys_that_this_node_leads_are_joined_in_one_query(connection):
+    keys = ", ".join(map(str, range(0, 4_000, 100)))
+    query = f"SELECT count(*) FROM wide a JOIN wide b ON b.customer = a.a WHERE a.part = 'p0' AND a.id IN ({keys})"
+    plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN ANALYZE {query}").fetchall())
+    assert plan.count("scan of wide here") == 2, plan
