@@ -7,7 +7,7 @@ Not here: the calls that the binder makes of casts (`dsdb.sql.bind.scalars.sessi
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from contextvars import ContextVar, Token
+from contextvars import ContextVar
 from functools import lru_cache, partial
 from typing import Any
 
@@ -15,6 +15,7 @@ from dsdb.sql.functions.casts import cast_context, cast_function, chained
 from dsdb.sql.functions.rows.casts import row_cast
 from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.functions.times.time_zones import ZONE_CASTS, cast_items
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.types.sql_type import CASTS, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, FORMAT_SETTINGS, Formats
 from dsdb.sql.types.text_format import text_reader, text_writer
@@ -36,27 +37,6 @@ def formats_of(settings: Mapping[str, str]) -> Formats:
     found = Formats(*[settings[name] for name in FORMAT_SETTINGS])
     found = found._replace(float_digits=DEFAULT_FORMATS.float_digits) if int(found.float_digits) > 0 else found
     return DEFAULT_FORMATS if found == DEFAULT_FORMATS else found
-
-
-class ContextValues:
-    """Sets context variables within one `with` statement, at a fifth of the cost of a generator under `contextmanager`."""
-
-    __slots__ = ("_tokens", "_values")
-
-    def __init__(self, *values: tuple[ContextVar[Any], object]) -> None:
-        self._values = values
-        self._tokens: list[Token[Any]] = []
-
-    def __or__(self, other: "ContextValues") -> "ContextValues":
-        return ContextValues(*self._values, *other._values)
-
-    def __enter__(self) -> None:
-        for variable, value in self._values:
-            self._tokens.append(variable.set(value))
-
-    def __exit__(self, *_: object) -> None:
-        for token in reversed(self._tokens):
-            token.var.reset(token)
 
 
 def in_formats(formats: Formats) -> ContextValues:

@@ -26,7 +26,7 @@ import msgspec
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, constant, sorted_values, split_type, with_sorted_values
 from dsdb.sql.ports.transactions import LockStrength, RowWait
-from dsdb.sql.resources.sized_cache import cached_property
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum

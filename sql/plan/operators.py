@@ -38,7 +38,7 @@ from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.transactions import LockStrength, RowWait
-from dsdb.sql.resources.sized_cache import cached_property
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.partitions.tree import PartitionTree

@@ -2,13 +2,11 @@
 
 Large values, such as plans of statements that list many keys, are evicted before all others while they fill more than half of the cache.
 The garbage collector learns of evicted values through listeners, and of values that no cache stores through a `DropNotice`.
-`cached_property` is the cache of a single value.
 """
 
-import sys
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
 V = TypeVar("V")
@@ -174,20 +172,3 @@ class UsageCache(SizedCache[V]):
             self._proven.pop(key, None)
             self._lookup.pop(key, None)
         super()._drop(key)
-
-
-if TYPE_CHECKING or sys.version_info >= (3, 12):
-    from functools import cached_property as cached_property
-else:
-
-    class cached_property:
-        """As that of later versions, which has no lock.  A first plan fills thirty, and the lock takes longer than their functions."""
-
-        def __init__(self, compute):
-            self._compute, self._name, self.__doc__ = compute, compute.__name__, compute.__doc__
-
-        def __get__(self, instance, owner=None):
-            if instance is None:
-                return self
-            value = instance.__dict__[self._name] = self._compute(instance)
-            return value

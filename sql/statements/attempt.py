@@ -22,23 +22,24 @@ from contextlib import closing, contextmanager
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
 from dsdb.sql.functions.call_record import RUNNING_CALLS
 from dsdb.sql.functions.formats import current_formats, enter_formats, leave_formats
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
-from dsdb.sql.ports.transactions import DeadlineExceededError, TransactionRetryError
+from dsdb.sql.ports.transactions import DeadlineExceededError, Latching, TimestampNeededError, TransactionRetryError
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import VALUES_MAX, are_heavy, are_light_once_converted, mark_statement, run_in_thread
 from dsdb.sql.session.commands.settings import MissingRoleError
+from dsdb.sql.session.context.counts import undo_tentative_counts
 from dsdb.sql.session.context.epochs import begin_epoch
 from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish_error, translate_errors
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
 from dsdb.sql.session.state.speculation import Effect
-from dsdb.sql.statements.latched_queries import run_latched
-from dsdb.sql.statements.plan_cache import CachedPlan
+from dsdb.sql.statements.plan_cache import CachedPlan, PlanHistory
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import check_columns
 from dsdb.sql.statements.speculation import speculate_in_statement
@@ -53,6 +54,9 @@ from dsdb.storage.errors import UnknownLayoutError
 with deferrable_imports():
     from dsdb.sql.statements.audit import note_failure, note_statement
     from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
+
+LATCH_PAUSE_RUNS_MAX = 64
+"""After latched runs have failed in a row, a plan takes timestamps for twice as many runs each time, up to this number."""
 
 
 class Scope(enum.IntEnum):
@@ -202,7 +206,7 @@ async def _run_plan(
         if (query := duties.pure_query) is None:
             return await _run_and_commit(cached, execution, statement, last, scope)
         if duties.may_read_latched and (scope is _AUTOCOMMIT or scope is _SNAPSHOT):
-            result = await run_latched(query, cached.history, execution)
+            result = await _run_latched(query, cached.history, execution)
         else:
             result = await query.run_tree(execution)
         if session.locks.claims:
@@ -307,3 +311,39 @@ def _prepare_for_client(result: Result, execution: Execution, is_in_txn_block: b
         if is_in_txn_block:
             result.batches = waiting = execution.services.holdable(result.batches, result.columns)
             execution.session.cursors.results.append(weakref.ref(waiting))
+
+
+# ---- Queries without a timestamp ----
+
+
+async def _run_latched(plan: QueryPlan, history: PlanHistory, execution: Execution) -> Result:
+    """Try a query that `Duties.may_read_latched` allows without a timestamp, and run it again with one if that fails (rule 62).
+
+    Such a query has no effects, and the row executor has all its rows before the client gets any.  So a second run cannot be noticed.
+    Its result counts only if the node could still trust its catalogue without a timestamp after the last read (rule 64).
+    """
+    txn = execution.txn
+    if history.unlatched_runs:
+        history.unlatched_runs -= 1
+    elif execution.draft is None:
+        txn.latch_until, execution.session.tentative_counts = execution.services.catalogs.trusted_until, []
+    try:
+        result = await plan.run_tree(execution)
+    except TimestampNeededError:
+        pass  # the outcome is FAILED
+    finally:
+        runs_again = (outcome := txn.end_latching()) is not None and _end_latched_run(outcome, history, execution)
+    if runs_again:
+        undo_tentative_counts(execution.session)
+        return await plan.run_tree(execution)
+    return result
+
+
+def _end_latched_run(outcome: Latching, history: PlanHistory, execution: Execution) -> bool:
+    """End a run that was allowed to read without a timestamp.  Return whether the query must run again."""
+    if outcome is Latching.LATCHED:
+        history.latch_pause = 0
+        execution.attempt.is_latched = execution.services.catalogs.is_trusted(execution.attempt.leased)
+        return not execution.attempt.is_latched
+    history.unlatched_runs, history.latch_pause = history.latch_pause, min(2 * history.latch_pause + 1, LATCH_PAUSE_RUNS_MAX)
+    return outcome is Latching.FAILED

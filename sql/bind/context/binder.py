@@ -42,7 +42,7 @@ from dsdb.sql.errors import (
     StringTruncationError,
     UndefinedTableError,
 )
-from dsdb.sql.functions.formats import ContextValues, in_formats
+from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.rewriting import first_position
@@ -51,6 +51,7 @@ from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.type_names import type_from
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.rows.client_tables import by_key
 from dsdb.sql.text.names import checked_name_parts
 from dsdb.sql.types.array_format import text_of_items

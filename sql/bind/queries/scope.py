@@ -36,8 +36,8 @@ from dsdb.sql.errors import (
 from dsdb.sql.ir.relational import Item, Join, Output, Query, Select, TableInput
 from dsdb.sql.ir.rewriting import with_names
 from dsdb.sql.ir.scalars import Scalar, column
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.resources.planning_work import expect_tokens
-from dsdb.sql.resources.sized_cache import cached_property
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import Origin, origins_of
 from dsdb.sql.table.partitions.tree import PartitionTree

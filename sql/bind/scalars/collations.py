@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from contextvars import ContextVar
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.functions.formats import ContextValues
 from dsdb.sql.ir.scalars import Call, Scalar
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.types.collation import C_COLLATION, DEFAULT_NAME, INDETERMINATE, Collation, Locale, merged, named
 from dsdb.sql.types.sql_type import SqlType
 

@@ -25,7 +25,6 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.errors import FeatureNotSupportedError, StatementTooComplexError
 from dsdb.sql.functions.domains import RULE, TESTED_ITEMS, TESTED_VALUE
-from dsdb.sql.functions.formats import ContextValues
 from dsdb.sql.ir.properties import is_effect, is_volatile
 from dsdb.sql.ir.rewriting import nodes_in, rewritten
 from dsdb.sql.ir.scalars import (
@@ -44,6 +43,7 @@ from dsdb.sql.ir.scalars import (
     negated,
     null_test,
 )
+from dsdb.sql.resources.context_values import ContextValues
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 

@@ -3,13 +3,16 @@
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from itertools import chain
 from operator import itemgetter
+from typing import Any, NamedTuple, TypeVar, cast
 
-from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep, fill_once
+import outcome
+
+from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep, fill_once, suspend
 from dsdb.sql.execute.operators.groups import sorting
 from dsdb.sql.execute.operators.long_values import may_lengthen
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -17,15 +20,16 @@ from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import is_plain
 from dsdb.sql.execute.operators.run import ALL, READ_ROWS, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key
-from dsdb.sql.execute.operators.trampoline import Trampoline
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey
 from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Project, RecursiveUnion, Scan, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row
 
+T = TypeVar("T")
+
 STACKED_QUERIES_MAX = 3
-"""If a WITH has more queries, they run on a `Trampoline`, because each may read the one before it."""
+"""If a WITH has more queries, they run on a `_Trampoline`, because each may read the one before it."""
 
 
 def compile_append(append: Append, compile_: Compiler) -> Producer:
@@ -151,7 +155,7 @@ def compile_with(with_: With, compile_: Compiler) -> Producer:
     source = compile_(with_.source)
     queries = [(name, compile_(query), isinstance(query, RecursiveUnion)) for name, query in with_.queries]
 
-    async def produce(run: Run, consume: Consumer, wanted: int, trampoline: Trampoline | None = None) -> int:
+    async def produce(run: Run, consume: Consumer, wanted: int, trampoline: _Trampoline | None = None) -> int:
         async with AsyncExitStack() as begun:
             for name, query, is_recursive in queries:
                 is_lazy = is_recursive or name in with_.lazy
@@ -162,7 +166,7 @@ def compile_with(with_: With, compile_: Compiler) -> Producer:
         return wanted
 
     async def produce_on_trampoline(run: Run, consume: Consumer, wanted: int) -> int:
-        trampoline = Trampoline()
+        trampoline = _Trampoline()
         return await trampoline.drive(produce(run, consume, wanted, trampoline))
 
     return produce if len(queries) <= STACKED_QUERIES_MAX else produce_on_trampoline
@@ -181,7 +185,7 @@ def _as_defined(reading: Run, defining: Run) -> Run:
     return run
 
 
-def _once(query: Producer, defining: Run, trampoline: Trampoline | None) -> RowsFrom:
+def _once(query: Producer, defining: Run, trampoline: _Trampoline | None) -> RowsFrom:
     """Return the function that runs a query of WITH to its end, for its first reader."""
 
     def collected(reading: Run) -> Awaitable[Sequence[Row]]:
@@ -251,3 +255,45 @@ def compile_recursive_union(union: RecursiveUnion, compile_: Compiler) -> Produc
         return wanted
 
     return produce
+
+
+# ---- Long chains of queries of WITH ----
+
+
+class _Call(NamedTuple):
+    trampoline: _Trampoline
+    coroutine: Coroutine[Any, Any, Any]
+
+
+class _Trampoline:
+    """Drives a coroutine, and those that it calls through this object in the same task, without nesting them on Python's stack."""
+
+    def call(self, coroutine: Coroutine[Any, Any, T]) -> Awaitable[T]:
+        """Run a coroutine at the depth of `drive`.  Drivers between the two, such as a `Lockstep`, do not see its requests."""
+        return _unwrapped(suspend(_Call(self, coroutine)))
+
+    async def drive(self, first: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine to its end."""
+        stack: list[Coroutine[Any, Any, Any]] = [outcome.acapture(_itself, first)]
+        answer: outcome.Outcome[Any] = outcome.Value(None)
+        while stack:
+            try:
+                message = stack[-1].throw(answer.error) if isinstance(answer, outcome.Error) else stack[-1].send(answer.unwrap())
+            except StopIteration as end:
+                del stack[-1]
+                answer = outcome.Value(end.value)
+                continue
+            if type(message) is _Call and message.trampoline is self:
+                stack.append(outcome.acapture(_itself, message.coroutine))
+                answer = outcome.Value(None)
+            else:
+                answer = await outcome.acapture(suspend, message)  # it is for trio, or for an outer driver
+        return cast(T, answer.unwrap().unwrap())
+
+
+def _itself(coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+    return coroutine
+
+
+async def _unwrapped(ended: Awaitable[Any]) -> Any:
+    return (await ended).unwrap()

@@ -40,9 +40,9 @@ from dsdb.sql.plan.operators import Adaptive, DuckdbQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.resources.planning_work import TABLE_TOKENS, TOKEN_CHARS, plan_once
-from dsdb.sql.resources.sized_cache import cached_property
 from dsdb.sql.resources.worker_thread import (
     SYNCHRONOUS_CHARS_MAX,
     are_short,

@@ -10,7 +10,7 @@ from dsdb.sql.execute.operators.run import ALL, begin_run, collect
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.mutate import ROW_COUNT
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
-from dsdb.sql.resources.sized_cache import cached_property
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 

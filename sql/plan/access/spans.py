@@ -48,7 +48,7 @@ from dsdb.sql.plan.access.constraints import (
 )
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column
 from dsdb.sql.ports.stages import ColumnBound
-from dsdb.sql.resources.sized_cache import cached_property
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum

@@ -48,7 +48,7 @@ from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, ConstraintR
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.assumptions import Assumptions, Measure, is_variable
 from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError
-from dsdb.sql.resources.sized_cache import cached_property
+from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.statistics.gathering import SAMPLE_ROWS
 from dsdb.sql.statistics.table import TableStatistics, has_histogram
 from dsdb.storage.datum import Datum
