@@ -520,7 +520,7 @@ class Mutate(Unary, frozen=True, kw_only=True, eq=False):
     is_listed: bool = False
     """Whether it is an INSERT of VALUES."""
     is_streamed: bool = False
-    """Whether it is an INSERT whose source calls such a function, so that it takes each row before the source makes the next."""
+    """Whether its source calls such a function, so that it takes each row before the source makes the next."""
     tables: tuple[BaseSource, ...] = ()
     """All uses of tables in the statement.  Empty if it has other writes too, or may read by functions."""
 

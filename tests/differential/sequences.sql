@@ -67,3 +67,54 @@ INSERT INTO seats SELECT g, g < 4 FROM generate_series(1, 6) g RETURNING id, tak
 UPDATE seats SET taken = true WHERE id > 3 RETURNING id, taken(), (SELECT taken() + seats.id)
 INSERT INTO seats VALUES (1, false), (9, true) ON CONFLICT (id) DO UPDATE SET taken = false RETURNING id, taken()
 WITH gone AS (DELETE FROM seats WHERE id < 4 RETURNING id, taken() AS n) SELECT * FROM gone ORDER BY id
+
+-- So does one that finds the rows of a write
+CREATE TABLE places (id int PRIMARY KEY, taken bool, note text); INSERT INTO places SELECT g, false FROM generate_series(1, 40) g
+CREATE FUNCTION booked() RETURNS bigint LANGUAGE plpgsql AS $$BEGIN RETURN (SELECT count(*) FROM places WHERE taken); END$$
+CREATE VIEW all_places AS TABLE places; CREATE FUNCTION remaining() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM all_places'
+CREATE FUNCTION through() RETURNS bigint LANGUAGE plpgsql AS $$BEGIN RETURN (SELECT booked() FROM seats LIMIT 1); END$$
+CREATE FUNCTION at_start() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM places WHERE taken'
+UPDATE places SET taken = true WHERE booked() < 3 RETURNING id
+UPDATE places SET taken = true WHERE NOT taken AND (through() < 5 OR id = 40) RETURNING id, booked()
+UPDATE places SET taken = true, note = booked() WHERE id IN (10, 11, 12) AND booked() < 8 RETURNING id, note
+UPDATE places SET taken = true FROM generate_series(1, 80) g WHERE id = g / 2 AND NOT taken AND booked() + g < g + 10 + id - id; SELECT booked()
+UPDATE places SET taken = true WHERE NOT taken AND EXISTS (SELECT WHERE booked() + id < 12 + id); SELECT booked()
+MERGE INTO places USING generate_series(1, 40) g ON id = g AND NOT taken AND booked() + id < g + 14 WHEN MATCHED THEN UPDATE SET taken = true; SELECT booked()
+UPDATE places SET taken = false WHERE at_start() = 14; SELECT booked()
+BEGIN ISOLATION LEVEL READ COMMITTED; DELETE FROM places WHERE remaining() > 35; COMMIT; SELECT remaining()
+WITH gone AS (DELETE FROM all_places WHERE remaining() > 30 RETURNING id) SELECT count(*) FROM gone
+UPDATE places SET id = id + 100 WHERE remaining() = 30; SELECT count(*), max(id) FROM places
+CREATE FUNCTION touch(int) RETURNS bool LANGUAGE sql AS 'UPDATE places SET note = NULL WHERE id = $1; SELECT true'
+UPDATE places SET taken = true WHERE touch(id)
+CREATE TABLE rooms (id int PRIMARY KEY, taken bool) PARTITION BY RANGE (id); CREATE TABLE low_rooms PARTITION OF rooms FOR VALUES FROM (0) TO (10); CREATE TABLE high_rooms PARTITION OF rooms FOR VALUES FROM (10) TO (99)
+CREATE FUNCTION low_taken() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM low_rooms WHERE taken'; INSERT INTO rooms SELECT g, false FROM generate_series(1, 20) g
+UPDATE rooms SET taken = true WHERE low_taken() < 4 RETURNING id
+CREATE ROLE usher; GRANT ALL ON places TO usher; ALTER FUNCTION booked SECURITY DEFINER; ALTER TABLE places ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON places USING (booked() < 2) WITH CHECK (true)
+SET ROLE usher; UPDATE places SET taken = true; RESET ROLE; SELECT booked()
+DROP POLICY few ON places; REVOKE ALL ON places FROM usher; DROP ROLE usher; DROP TABLE places, rooms CASCADE
+
+-- Outputs with effects are computed for the rows that OFFSET skips
+CREATE SEQUENCE pages; CREATE TABLE lines (id int PRIMARY KEY, k int); INSERT INTO lines SELECT g, -g FROM generate_series(1, 9) g
+CREATE FUNCTION page() RETURNS bigint LANGUAGE plpgsql AS $$BEGIN RETURN nextval('pages'); END$$
+SELECT nextval('pages') FROM lines LIMIT 2 OFFSET 3
+SELECT id, page(), currval('pages') FROM lines ORDER BY k LIMIT 2 OFFSET 3
+SELECT page() FROM lines ORDER BY k OFFSET 30
+SELECT page() FROM lines ORDER BY k LIMIT 0 OFFSET 3
+SELECT page() FROM lines ORDER BY k LIMIT 2 OFFSET NULL
+SELECT page() FROM lines LIMIT NULL OFFSET 8
+SELECT page() FROM lines LIMIT 9223372036854775807 OFFSET 8
+SELECT page() FROM lines LIMIT -1 OFFSET 8
+SELECT page() FROM lines LIMIT 1 OFFSET -1
+SELECT page() FROM lines LIMIT (SELECT min(id) FROM lines) OFFSET nextval('pages') % 2 + 1
+WITH two AS MATERIALIZED (SELECT 2 AS n) SELECT page() FROM lines LIMIT 1 OFFSET (TABLE two)
+SELECT nextval('pages') FROM lines ORDER BY k LIMIT 2 OFFSET 3 FOR UPDATE
+SELECT id, page() FROM lines ORDER BY k LIMIT 2 OFFSET 3 FOR UPDATE SKIP LOCKED
+SELECT nextval('pages') FROM lines FOR UPDATE
+SELECT page() OFFSET 1
+SELECT page() * 0, page() > 0 FROM lines ORDER BY 1 OFFSET 8
+SELECT k % 3, count(*), page() FROM lines GROUP BY 1 ORDER BY 1 OFFSET 2
+SELECT n FROM (SELECT id, page() AS n FROM lines ORDER BY id LIMIT 4 OFFSET 2) q OFFSET 3
+SELECT (SELECT page() + id) FROM lines ORDER BY id LIMIT 1 OFFSET 2
+PREPARE paged (int, int) AS SELECT page() FROM lines ORDER BY k LIMIT $1 OFFSET $2; EXECUTE paged (1, 2); EXECUTE paged (2, 5)
+BEGIN; DECLARE paging CURSOR FOR SELECT page() FROM lines OFFSET 2; FETCH 2 FROM paging; SELECT currval('pages'); COMMIT
+SELECT nextval('pages')

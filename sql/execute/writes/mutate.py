@@ -15,7 +15,7 @@ Invariants:
 - A statement changes no row twice.  UPDATE and DELETE skip a row that comes again, also from another part of WITH; MERGE raises 21000.
 - The condition of a WHEN is evaluated only for the rows that no earlier one has taken, and its values only for its own rows.
 - New unique keys are checked against the rows that remain, so a write that changes such keys writes all its rows together, unless
-  a trigger's statements must see them earlier.
+  the statements of a trigger or a volatile function must see them earlier.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -174,7 +174,9 @@ class _Mutation:
             pipeline.write(mutate.source, Flow(lambda batch: self._emit_actions(source, pipeline.rows(batch), writing), source.bind(ALL)))
         else:
             rows = SourceRows(mutate, pipeline.compile, self._changing if _leaves_rows_alone(mutate) else None)
-            with source.block(f"with {writing}.seen_by_functions()") if mutate.calls_volatile else nullcontext():
+            # Functions in the steps may rely on the lock of their row, which a streamed write takes when it stores the row.
+            is_lazy = mutate.is_streamed and self._write.command != INSERT and not has_effects(mutate.scalars)
+            with source.block(f"with {writing}.seen_by_functions(is_lazy={is_lazy})") if mutate.calls_volatile else nullcontext():
                 source.line(f"await {source.bind(partial(self._take_source, rows, self._slice_writer()), 'write_all')}({writing})")
         if mutate.shares_table or conflict is not None:
             source.line(f"await {source.bind(self._store, 'store')}({writing})")
@@ -227,17 +229,8 @@ class _Mutation:
 
     async def _take_source(self, source: SourceRows, write: _WriteSlice, writing: Writing) -> None:
         """Give all rows of the source to one form of the steps."""
-
-        async def take(rows: Sequence[Row]) -> int:
-            before, stored_together = writing.source_rows, bulk_limits.ROWS_ONE_BY_ONE_MAX or 1
-            await self._by_rows(write, rows, writing)
-            if writing.source_rows // stored_together > before // stored_together:
-                await self._store(writing)
-                await writing.touched.limit()
-            return ALL
-
-        if source.stream is not None:
-            await source.stream(writing.run, take, ALL)
+        if self._mutate.is_streamed:
+            await self._take_stream(source, write, writing)
             return
         found, columns = await source.read(writing.run), self._given
         self._restart_early(len(found), writing.run.execution)
@@ -264,6 +257,20 @@ class _Mutation:
                     if not self._is_at_once:
                         await self._store(writing)
 
+    async def _take_stream(self, source: SourceRows, write: _WriteSlice, writing: Writing) -> None:
+        """Give each row to the steps before the source makes the next one."""
+
+        async def take(rows: Sequence[Row]) -> int:
+            before, stored_together = writing.source_rows, bulk_limits.ROWS_ONE_BY_ONE_MAX or 1
+            await self._by_rows(write, rows, writing)
+            if writing.source_rows // stored_together > before // stored_together:
+                if not self._is_at_once:
+                    await self._store(writing)
+                await writing.touched.limit()
+            return ALL
+
+        await source.stream(take, writing)
+
     def _restart_early(self, count: int, execution: Execution) -> None:
         """Raise TxnBlockNeededError before many rows are written, if the first write of a trigger would raise it afterwards."""
         session, triggers = execution.session, self._write.triggers
@@ -272,7 +279,7 @@ class _Mutation:
             raise TxnBlockNeededError
 
     async def _by_rows(self, write: _WriteSlice, rows: Sequence[Row], writing: Writing) -> None:
-        if self._is_at_once and len(rows) > 1:
+        if self._is_at_once and (len(rows) > 1 or self._mutate.is_streamed):
             writing.held = with_counted(writing.held, rows, "the rows to change need")
         if (self._batched is None and not self._tries_upserts) or len(rows) < bulk_limits.CALLS_MIN:
             await self._in_slices(write, rows, writing)

@@ -11,6 +11,7 @@ Invariants:
 - Locks only save retries.  A serializable transaction locks the rows of its first search, and a weaker one those of each search until it
   has all.  Many rows are locked only after a conflict, or in a weaker transaction block.
 - A serializable search that finds many rows records the filters of its scans, so writers of other rows are no conflict (`scan_filters`).
+- A streamed source runs once, and its rows are locked before their changes are stored.
 - Many rows stay in Arrow form, in a file if they exceed the memory limit.
 """
 
@@ -32,10 +33,11 @@ from dsdb.sql.execute.operators.duckdb_runs import WRITTEN_SHARE, gathered, row_
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.pipeline import Compiler
-from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
+from dsdb.sql.execute.operators.run import ALL, Collected, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
 from dsdb.sql.execute.writes.bulk_changes import is_large
 from dsdb.sql.execute.writes.key_groups import KeySorter
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Locking, Mutate
 from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.resources.memory_budget import size_of_rows
@@ -83,8 +85,7 @@ class SourceRows:
         self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
         self._in_duckdb = source.in_duckdb if isinstance(source, Adaptive) else source if isinstance(source, DuckdbQuery) else None
         self._tuples = compile_.rows(source) if is_in_memory(mutate) else None
-        self.stream = compile_(mutate.source) if mutate.is_streamed else None
-        """Gives the rows as they come, if the write must take each before the source makes the next."""
+        self._stream = compile_(mutate.source) if mutate.is_streamed else None
         self._by_rows = None if self._in_duckdb or self._tuples else compile_(source)
 
     async def read(self, run: Run) -> Found:
@@ -110,6 +111,30 @@ class SourceRows:
                 reads.keep(self._filters.of_run(run) if is_filtered else None)
                 return found
             locked, locking_searches = found, locking_searches - 1
+
+    async def stream(self, consume: Consumer, writing: Writing) -> None:
+        """Give the rows as they come, if the write `is_streamed`.  Single rows are locked together, when it stores its changes."""
+        assert self._stream is not None, "the write is streamed"
+        run, unlocked, count = writing.run, list[Row](), 0
+        if self._mutate.locking is Locking.NONE:
+            await self._stream(run, consume, ALL)
+            return
+
+        async def take(rows: Sequence[Row]) -> int:
+            unlocked.extend(rows)
+            if len(rows) > 1 or len(unlocked) > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+                await lock_found()
+            return await consume(rows)
+
+        async def lock_found() -> None:
+            nonlocal unlocked, count
+            rows, unlocked, count = unlocked, [], count + len(unlocked)
+            if _is_locking(run.execution, count):
+                await self._lock(rows, run)
+
+        writing.lock_found = lock_found
+        await self._stream(run, take, ALL)
+        await lock_found()
 
     @cached_property
     def _filters(self) -> ScanFilters:

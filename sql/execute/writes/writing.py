@@ -161,6 +161,8 @@ class Writing(msgspec.Struct, eq=False):
     """The INSERTs of the table's rules, by the names of these."""
     counts_for_statement: bool = False
     """Whether it is such an INSERT, and takes the place of the statement."""
+    lock_found: Callable[[], Awaitable[None]] | None = None
+    """While the source is streamed: locks the rows that it has given so far, before their changes are stored."""
     _is_watched: bool = False
     """Whether a trigger has run statements.  Then each row is stored immediately, so that its error comes before the next trigger."""
 
@@ -177,16 +179,20 @@ class Writing(msgspec.Struct, eq=False):
             raise carrier.error from None
 
     @contextmanager
-    def seen_by_functions(self) -> Iterator[None]:
-        """Store the rows whenever a function that the write calls is about to run a statement."""
+    def seen_by_functions(self, *, is_lazy: bool) -> Iterator[None]:
+        """Store the rows whenever a function that the write calls is about to run a statement.
+
+        is_lazy: not for plain queries of other tables.
+        """
         execution = self.run.execution
-        outside, execution.store_rows = execution.store_rows, self._store_for_trigger
+        outside = execution.store_rows, execution.lazily_stored
+        execution.store_rows, execution.lazily_stored = self._store_for_trigger, self.writer.table if is_lazy else None
         try:
             yield
         except _StoreError as carrier:
             raise carrier.error from None
         finally:
-            execution.store_rows = outside
+            execution.store_rows, execution.lazily_stored = outside
 
     async def _store_for_trigger(self) -> None:
         self._is_watched = True
@@ -200,6 +206,8 @@ class Writing(msgspec.Struct, eq=False):
 
         known: indexes in which the statement has found the inserted keys absent.
         """
+        if (lock_found := (self.whole or self).lock_found) is not None:
+            await lock_found()
         while self.waiting:
             del self.waiting[part := next(iter(self.waiting))]
             await part.store()

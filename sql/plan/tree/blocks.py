@@ -7,7 +7,8 @@ longest such order, and takes the cheaper plan.  An index also gives min() and m
 roughly, so the rows up to the end of the LIMIT are sorted once more.
 
 Invariants:
-- Each output is evaluated once for a row, and only for rows within LIMIT unless they are sorted by it.
+- Each output is evaluated once for a row, and only for rows within LIMIT unless they are sorted by it.  Outputs with effects are
+  also evaluated for the rows that OFFSET skips, as in PostgreSQL.
 """
 
 import math
@@ -47,7 +48,7 @@ from dsdb.sql.plan.operators import DuckdbWork, JoinKind, Operator, Scan, walk_p
 from dsdb.sql.plan.rewrites.filters import condition_below
 from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
 from dsdb.sql.plan.tree.joins import From, nested_loop, plan_from
-from dsdb.sql.plan.tree.results import finished, limited, rows_of, sorted_count
+from dsdb.sql.plan.tree.results import calls_for_skipped, finished, limited, rows_of, sorted_count
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
 from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, NoOrderError, Order, Request, Scope
@@ -204,6 +205,7 @@ def _fetching_late(select: Select, scope: Scope, request: Request, whole: Operat
     if (
         not source.is_stored
         or source.tree is not None
+        or calls_for_skipped(select)
         or any(map(has_volatile, [*sorted_values(order), *request.conditions, *source.conditions()]))
     ):
         return []

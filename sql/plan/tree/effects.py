@@ -1,6 +1,7 @@
 """Plans a SELECT that locks rows or makes calls with effects: the row executor does that, above a query that either executor can run.
 
 SELECT nextval('s'), sum(a) FROM t GROUP BY b      Project nextval('s'), v1  ◀─ SELECT sum(a) AS v1 FROM t GROUP BY b
+SELECT nextval('s') FROM t LIMIT 5 OFFSET 2        Limit ◀─ Project nextval('s') ◀─ SELECT FROM t LIMIT 7
 SELECT a FROM t WHERE b > 0 LIMIT 5 FOR UPDATE     Project a ◀─ LockRows     ◀─ SELECT a, key FROM t WHERE b > 0 LIMIT 5
 SELECT a FROM t WHERE key = 7 FOR UPDATE           Project a ◀─ a Scan that locks as it reads
 … FOR UPDATE SKIP LOCKED                           Project ◀─ Limit ◀─ SkipLocked ◀─ candidates, and the rows of each
@@ -24,6 +25,8 @@ from dsdb.sql.ir.scalars import (
     ColumnRef,
     Comparator,
     Scalar,
+    call_by_key,
+    case_of,
     comparison,
     conjunction,
     conjuncts_of,
@@ -32,12 +35,15 @@ from dsdb.sql.ir.scalars import (
     sorted_values,
 )
 from dsdb.sql.plan.operators import Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
-from dsdb.sql.plan.tree.results import finished
+from dsdb.sql.plan.tree.results import calls_for_skipped, finished, limited
 from dsdb.sql.plan.tree.scalars import plan_order, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import Request, Scope
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.types.sql_type import BIGINT
+from dsdb.sql.types.sql_type import BIGINT, BOOL
+
+COUNT_MAX = 1 << 60
+"""No query has so many rows, and the sum of two such counts is still a bigint."""
 
 
 def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
@@ -62,7 +68,21 @@ def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
     outputs = [(name, rewritten_by_level(value, lifted) if name in late else planning.column(name)) for name, value in select.outputs]
     if any(map(scope.has_effects, inner.values())):
         return None
-    return projected(scope.plan(replace(select, outputs=outputs_of(inner) or filler("nothing"))), outputs, scope)
+    below = replace(select, outputs=outputs_of(inner) or filler(planning.new_column(BOOL).name))
+    if select.offset is None or not calls_for_skipped(select):
+        return projected(scope.plan(below), outputs, scope)
+    limit = None if is_barrier(select.limit) else select.limit
+    # Volatile counts must be evaluated only once.
+    end = None if limit is None or any(map(has_volatile, select.counts)) else _end_of(limit, select.offset)
+    return limited(projected(scope.plan(replace(below, limit=end, offset=None)), outputs, scope), limit, select.offset, scope)
+
+
+def _end_of(limit: Scalar, offset: Scalar) -> Scalar:
+    """Return the number of rows up to the end of a LIMIT; NULL if it has none, or the sum would overflow."""
+    most = constant(COUNT_MAX, BIGINT)
+    total = call_by_key("+(int8,int8)", [limit, offset], BIGINT, nullable=True)
+    end = case_of([(comparison(Comparator.GT, count, most), constant(None, BIGINT)) for count in (limit, offset)], total, BIGINT)
+    return case_of([(comparison(Comparator.GT, offset, constant(0, BIGINT)), end)], limit, BIGINT)
 
 
 def plan_locking(select: Select, scope: Scope) -> Operator:

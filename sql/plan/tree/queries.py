@@ -208,7 +208,7 @@ def _plan_values(node: ValuesList, scope: Scope) -> Operator:
 def _plan_effects(select: Select, scope: Scope, request: Request) -> Operator | None:
     """Plan a SELECT with locks, or with effects in its outputs; None for others."""
     ctes = [cte.name for cte in select.ctes]
-    if ctes and any(each.target in ctes for value in select.values for each in find_relations(value, CteReference)):
+    if ctes and any(each.target in ctes for value in (*select.values, *select.counts) for each in find_relations(value, CteReference)):
         return None
     plan = plan_calls_last(select, scope)
     if plan is None and select.locks and not ctes:

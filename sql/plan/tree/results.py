@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import has_volatile, is_same
+from dsdb.sql.ir.properties import has_effects, has_volatile, is_same
 from dsdb.sql.ir.relational import Select
 from dsdb.sql.ir.rewriting import column_names, with_columns, written_order
 from dsdb.sql.ir.scalars import ColumnRef, Constant, Scalar, SortKey, sorted_values, with_sorted_values
@@ -39,8 +39,15 @@ def finished(source: Operator, select: Select, scope: Scope, given: Sequence[Sor
     if keys:
         plan = distinct(plan, [with_columns(key, renamed) for key in keys], scope)
     if select.counts:
+        if calls_for_skipped(select):
+            return limited(projected(plan, list(outputs.items()), scope, keeps_source=select.is_star), select.limit, select.offset, scope)
         plan = limited(plan, select.limit, select.offset, scope)
     return projected(plan, list(outputs.items()), scope, keeps_source=select.is_star)
+
+
+def calls_for_skipped(select: Select) -> bool:
+    """Tell whether a SELECT must compute its outputs for the rows that OFFSET skips, because of their effects."""
+    return select.offset is not None and any(has_volatile(value) and has_effects(value) for value in select.values)
 
 
 def sorted_count(wanted: Sequence[SortKey], given: Sequence[SortKey]) -> int:

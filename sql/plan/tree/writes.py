@@ -5,11 +5,12 @@ import msgspec
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import Write, write_of
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import AFTER
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.ir.properties import with_reducing_nodes
 from dsdb.sql.ir.relational import Compound, Derived, Expansion, Modify, Relational, Select, TableInput, ValuesList
-from dsdb.sql.ir.rewriting import find_relations, nodes_in, relations_in
+from dsdb.sql.ir.rewriting import Tree, find_relations, nodes_in, relations_in
 from dsdb.sql.ir.scalars import Call
 from dsdb.sql.plan.access.index_paths import follow_now
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
@@ -38,6 +39,7 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         source = keyed or source
     known = {*node.columns, *source.columns, *(write.conflict.excluded if write.conflict else ())}
     scalars = tuple([plan_scalar(scalar, known, scope) for scalar in node.values])
+    is_streamed = (write.command == INSERT and write.orders_source) or _source_sees_writes(node, scope)
     return Mutate(
         columns=node.columns,
         estimate=with_scalars(source.estimate, scalars),
@@ -48,9 +50,9 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         locking=locking,
         has_siblings=scope.planning.write_count > 1,
         shares_table=scope.planning.written_tables.count(rows_id_of(write.table)) > 1,
-        calls_volatile=write.is_ordered or _calls_volatile(node),
+        calls_volatile=write.is_ordered or is_streamed or bool(_volatile_routines(node)),
         is_listed=isinstance(node.source, ValuesList),
-        is_streamed=write.command == INSERT and (write.orders_source or _calls_volatile(node.source)),
+        is_streamed=is_streamed,
         tables=(*scope.planning.sources.values(),) if scope.planning.only_numbers and scope.planning.write_count == 1 else (),
     )
 
@@ -91,9 +93,18 @@ def _has_inner_query(node: Relational) -> bool:
     return isinstance(node, Derived | Expansion | Compound) or bool(node.sub_queries)
 
 
-def _calls_volatile(tree: Relational) -> bool:
+def _volatile_routines(tree: Tree) -> list[RoutineDescriptor]:
     calls = [node.routine for node in with_reducing_nodes(nodes_in(tree)) if isinstance(node, Call) and node.routine is not None]
-    return any(called.routine.volatility == "v" for called in calls)
+    return [called.routine for called in calls if called.routine.volatility == "v"]
+
+
+def _source_sees_writes(node: Modify, scope: Scope) -> bool:
+    """Tell whether the source of a write, or a policy of its tables, calls a volatile function that may read the earlier rows."""
+    routines = _volatile_routines(node.source)
+    for table in find_relations(node.source, TableInput):
+        policy = scope.planning.sources[table.name].policy
+        routines += [] if policy is None else _volatile_routines(policy)
+    return any(routine.language != VECTOR_LANGUAGE for routine in routines)
 
 
 def with_snapshot(root: Operator, query: WholeQuery) -> Operator:

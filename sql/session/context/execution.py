@@ -24,7 +24,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import RecordingCatalog
-from dsdb.sql.catalog.descriptors import SequenceDescriptor
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, Exclusion, empty_draft
 from dsdb.sql.catalog.published_cuts import edited_with_cuts
 from dsdb.sql.catalog.rights import Access
@@ -110,6 +110,8 @@ class Execution(msgspec.Struct, eq=False):
     """The checks and AFTER triggers for its end; None while there are none."""
     store_rows: Callable[[], Awaitable[None]] | None = None
     """While a write calls volatile functions: stores its rows so far, which their statements must see."""
+    lazily_stored: TableDescriptor | None = None
+    """The table of that write, if plain queries of other tables need no `store_rows`."""
     written_by_nested: frozenset[int] = frozenset()
     """Ids of the tables that the statements of its functions and triggers have changed."""
 

@@ -64,6 +64,7 @@ from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
 with deferrable_imports():
+    from dsdb.sql.routines.batches.writes import family_id
     from dsdb.sql.statements.transactions.numeric_reruns import needs_wide_numerics, turned_on
 
 STATEMENT_WORK = 60
@@ -236,8 +237,12 @@ class NestedFrame(Frame, kw_only=True):
         session, root, attempt = caller.session, caller.root, caller.attempt
         if nesting.depth >= nesting.computing_depth:
             raise OutOfStepError
+        store_later = None
         if (store_rows := self.store_rows) is not None:
-            await store_rows()
+            if caller.lazily_stored is None or self.trigger is not None:
+                await store_rows()
+            else:
+                store_later = store_rows
         attempt.work += STATEMENT_WORK
         nesting.steps += 1
         if attempt.work >= PAUSE_COST:
@@ -262,6 +267,8 @@ class NestedFrame(Frame, kw_only=True):
             cached = cached or await planner.plan_in_thread(session, statement, parameters, root.catalog)
             if nesting.reader is not None and (not cached.is_plain_read or nesting.steps > nesting.steps_max):
                 raise OutOfStepError
+            if store_later is not None and _may_meet_write(cached, caller):
+                await store_later()
             is_volatile = self.is_volatile
             if not is_volatile and not cached.is_plain_read:
                 _check_only_reads(statement, cached.plan)
@@ -328,6 +335,13 @@ class NestedFrame(Frame, kw_only=True):
 @cache
 def _empty_query() -> ParsedStatement:
     return nested_statements("SELECT", is_variable=lambda parts: False)[0].parsed
+
+
+def _may_meet_write(cached: CachedPlan, caller: Execution) -> bool:
+    """Tell whether a statement may use the table that the calling statement is in the middle of writing."""
+    if not cached.is_plain_read or not isinstance(cached.plan, QueryPlan) or caller.lazily_stored is None:
+        return True
+    return family_id(caller.lazily_stored, caller) in [family_id(table, caller) for table in cached.plan.query.effects.reads]
 
 
 def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
