@@ -36,7 +36,7 @@ HAS_POSITIONS = Flag("has positions")
 REFERENCE_PLACE = Fact[int]("reference place")
 """The place of a table's reference among those of the text."""
 SELECTION = Fact[tuple[str, int]]("selection")
-"""The key of `(row).field` in `Notes.selections`, or of a function in FROM in `Notes.function_columns`."""
+"""The key of `(row).field` in `Notes.selections`, of a function in FROM in `Notes.function_columns`, or the place of a ROW(…)."""
 TAKES_ZONE = Fact[bool]("takes zone")
 """The literal is read in the default formats.  True if it takes the session's time zone nevertheless."""
 OF_EXTENSION = Fact[str | None]("of extension")

@@ -10,8 +10,8 @@ Not here: functions and casts of rows (`dsdb.sql.functions.rows`).
 
 import functools
 import re
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, cast
 
 import msgspec
 
@@ -79,7 +79,12 @@ def row_function(
 
 def row_writer(type_: SqlType, item_writer: Callable[[SqlType], Callable[[Any], str]]) -> Callable[[Any], str]:
     """Return the function that writes rows as text.  item_writer: gives the same for the type of a field."""
-    return row_function(type_, item_writer, lambda _, texts: f"({','.join(map(_quoted, texts))})")
+    return row_function(type_, item_writer, lambda _, texts: text_of_fields(texts))
+
+
+def text_of_fields(texts: Iterable[str | None]) -> str:
+    """Return the text of a row from those of its fields."""
+    return f"({','.join(map(_quoted, texts))})"
 
 
 def _quoted(text: str | None) -> str:
@@ -98,6 +103,11 @@ def row_reader(type_: SqlType, item_reader: Callable[[SqlType], Callable[[str], 
         return _parsed(text, readers)
 
     return read
+
+
+def fields_of_text(text: str, count: int) -> tuple[str | None, ...]:
+    """Undo `text_of_fields` for a row with a number of fields.  Raises InvalidTextError."""
+    return cast(tuple[str | None, ...], _parsed(text, [str] * count))
 
 
 def _parsed(text: str, readers: Sequence[Callable[[str], Datum]]) -> Datum:

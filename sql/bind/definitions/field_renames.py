@@ -5,11 +5,12 @@
 
 Only the binder knows the type of the row before a dot, so each text that has the name is bound in the catalogue before the change.
 
-Not here: columns of the tables that a query names, which it follows by their ids (`dsdb.sql.catalog.references`).
+Not here: columns of the tables that a query names, which it follows by their ids (`dsdb.sql.catalog.references`); the new form of literals
+and constructors (`row_shapes`).
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count, islice
@@ -17,23 +18,27 @@ from itertools import count, islice
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.enum_migration import bind_stored, replace_dependent
+from dsdb.sql.bind.definitions.row_shapes import Reshaping, may_spell_rows
 from dsdb.sql.bind.definitions.standard_bodies import bind_stored_body, with_changed_body
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.stored.notes import FunctionColumns, noting
+from dsdb.sql.bind.scalars.coerce import coerce_unchecked
+from dsdb.sql.bind.stored.notes import FunctionColumns, RowConstructor, noting
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
 from dsdb.sql.bind.stored.reading import default_tree, field_selections, function_items
+from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_index import objects_naming
-from dsdb.sql.catalog.stored.texts import Use, texts_of, with_texts
-from dsdb.sql.errors import SqlError
+from dsdb.sql.catalog.stored.texts import StoredText, Use, texts_of, with_texts
+from dsdb.sql.errors import DependentObjectsError, SqlError
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.trees import find_all
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sqlglot_copy import exp
 
 Binding = tuple[str, Callable[[], object]]
@@ -46,21 +51,22 @@ ROW_FUNCTIONS = ("pg_proc", "unnest", "populate_record", *[f"json{b}_populate_re
 
 def bindings(held: TableDescriptor | Member, binder: StatementBinder) -> Iterator[Binding]:
     """Yield all stored texts of an object."""
-    defaults: list[str | None] = []
+    defaults: list[tuple[str | None, SqlType]] = []
     if isinstance(held, TableDescriptor):
         yield from ((stored.text, partial(bind_stored, stored, held, binder)) for stored in texts_of(held))
     elif isinstance(held, DomainDescriptor):
         yield from ((check.expression, partial(binder.bind_domain_check, check.expression, held.base)) for check in held.checks)
-        defaults = [held.default]
+        defaults = [(held.default, held.base)]
     elif isinstance(held, RoutineDescriptor):
         yield from [(held.body, partial(bind_stored_body, held, binder))] if held.is_standard_body else ()
-        defaults = [argument.default for argument in held.arguments]
-    for text in filter(None, defaults):
-        yield text, partial(_bind_default, text, binder)
+        defaults = [(argument.default, argument.type) for argument in held.arguments]
+    yield from ((text, partial(_bind_default, text, type_, binder)) for text, type_ in defaults if text)
 
 
-def _bind_default(text: str, binder: StatementBinder) -> None:
-    binder.bind_scalar(default_tree(text, binder.names), QueryScope((), ()), Use.DEFAULT.value)
+def _bind_default(text: str, type_: SqlType, binder: StatementBinder) -> None:
+    value = binder.bind_scalar(default_tree(text, binder.names), QueryScope((), ()), Use.DEFAULT.value)
+    if value.type.is_row and type_.is_row:
+        coerce_unchecked(value, type_)
 
 
 def may_name(text: str, name: str) -> bool:
@@ -74,22 +80,35 @@ def may_expand_rows(text: str) -> bool:
     return _CALL_IN_FROM.search(text.partition("FROM ")[2]) is not None
 
 
-def follow_fields(type_id: int, fields: Mapping[str, str | None], editor: CatalogEditor, before: StatementBinder) -> None:
-    """Let all texts of a database follow the changed fields of a type.  Raises ObjectInUseError.
+def follow_fields(
+    type_: SqlType,
+    fields: Mapping[str, str | None],
+    users: Iterable[TableDescriptor | Member],
+    editor: CatalogEditor,
+    before: StatementBinder,
+) -> None:
+    """Let all texts of a database follow the changed fields of a type.  Raises ObjectInUseError, DependentObjectsError.
 
-    fields: the old name of each present one, in their order; None for a new one.  before: binds with the old fields.
+    fields: the old name of each present one, in their order; None for a new one.  users: the objects that may spell out its rows.
+    before: binds with the old fields.
     """
+    assert type_.fields is not None, type_
+    type_id, old_names = type_.row_type_id, type_.fields.names
     database_id, renames = before.database.database_id, {old: new for new, old in fields.items() if old is not None and old != new}
-    for old in objects_naming(editor.catalog, database_id, [*renames, *ROW_FUNCTIONS]):
+    sources = [None if old is None else old_names.index(old) for old in fields.values()]
+    reshaping = None if sources == list(range(len(old_names))) else Reshaping(type_, sources, before.names)
+    candidates = [*objects_naming(editor.catalog, database_id, [*renames, *ROW_FUNCTIONS]), *(users if reshaping else ())]
+    for old in {key_of(each): each for each in candidates}.values():
         with noting() as notes:
             for text, bind in bindings(old, before):
-                if may_expand_rows(text) or any(may_name(text, name) for name in renames):
+                if may_expand_rows(text) or any(may_name(text, name) for name in renames) or (reshaping and may_spell_rows(text)):
                     with suppress(SqlError):  # it fails already, and the caller checks it again
                         bind()
-        taken = {place for place, number in notes.selections.items() if number == type_id}
+        taken = {place for place, number in notes.selections.items() if number == type_id and renames}
         aliases = {place: alias for place, each in notes.function_columns.items() if (alias := _alias(each, type_id, fields))}
-        if ((taken and renames) or aliases) and (held := editor.current(old)) is not None:
-            _Renaming(taken, renames, aliases).change(held, editor)
+        constructors = [each for each in notes.constructors.values() if each.type_id == type_id]
+        if (taken or aliases or reshaping) and (held := editor.current(old)) is not None:
+            _Renaming(taken, renames, aliases, reshaping, constructors).change(held, editor)
 
 
 def _alias(item: FunctionColumns, type_id: int, fields: Mapping[str, str | None]) -> list[str]:
@@ -112,19 +131,28 @@ def _alias(item: FunctionColumns, type_id: int, fields: Mapping[str, str | None]
 class _Renaming:
     """Rewrites the texts of one object.  taken: the selections from rows of the type, as in `Notes.selections`.
 
-    aliases: the `_alias` of functions in FROM, as in `Notes.function_columns`.
+    aliases: the `_alias` of functions in FROM, as in `Notes.function_columns`.  reshaping: None if the fields keep their places.
+    constructors: those of rows of the type.
     """
 
-    def __init__(self, taken: set[tuple[str, int]], renames: Mapping[str, str], aliases: Mapping[tuple[str, int], Sequence[str]]) -> None:
+    def __init__(
+        self,
+        taken: set[tuple[str, int]],
+        renames: Mapping[str, str],
+        aliases: Mapping[tuple[str, int], Sequence[str]],
+        reshaping: Reshaping | None,
+        constructors: Sequence[RowConstructor],
+    ) -> None:
         self._taken, self._renames, self._aliases = taken, renames, aliases
-        self._texts = {text for text, _ in (*taken, *aliases)}
+        self._reshaping, self._constructors = reshaping, constructors if reshaping else ()
+        self._texts = {text for text, _ in (*taken, *aliases, *[each.place for each in self._constructors])}
 
     def change(self, held: TableDescriptor | Member, editor: CatalogEditor) -> None:
         if isinstance(held, TableDescriptor):
-            replace_dependent(editor, held, with_texts(held, lambda stored: self._text(stored.text, is_query=stored.use is Use.QUERY)))
+            replace_dependent(editor, held, with_texts(held, partial(self._of_table, held)))
             return
         new, body = held, held.body if isinstance(held, RoutineDescriptor) else None
-        if isinstance(held, RoutineDescriptor) and held.body in self._texts:
+        if isinstance(held, RoutineDescriptor) and held.is_standard_body and self._may_change(held.body):
             new = with_changed_body(held, partial(self._rename, held.body))
             body = new.body
         new = new.with_texts(lambda text: text if text == body else self._text(text, is_query=False))
@@ -132,17 +160,36 @@ class _Renaming:
             editor.put(new)
             editor.excused.add((new.KIND, new.object_id))
 
+    def _may_change(self, text: str) -> bool:
+        return text in self._texts or (self._reshaping is not None and self._reshaping.has_literals(text))
+
+    def _of_table(self, table: TableDescriptor, stored: StoredText) -> str:
+        new = self._text(stored.text, is_query=stored.use is Use.QUERY)
+        if self._reshaping is None or new == stored.text or stored.use not in (Use.INDEX_KEY, Use.INDEX_PREDICATE):
+            return new
+        # A literal gains a field as the stored rows do.  After any other change, the keys of these rows may be wrong.
+        if self._reshaping.dropped or stored.text in self._texts:
+            raise DependentObjectsError(
+                f'cannot change the fields of a type because an index or the partition key of "{table.name}" depends on them',
+                hint="Drop the index first, and create it again afterwards.",
+            )
+        return new
+
     def _text(self, text: str, *, is_query: bool) -> str:
-        if text not in self._texts:
+        if not self._may_change(text):
             return text
         root = exp.Paren(this=parse_query(text) if is_query else parse_expression(text))
         return exact_text(root.this.pop(), is_query=is_query) if self._rename(text, [root]) else text
 
     def _rename(self, text: str, trees: list[exp.Expr]) -> bool:
-        """Rename the fields in the trees of a text.  Outputs of queries keep their names.  Return whether there were any."""
+        """Change the fields in the trees of a text.  Outputs of queries keep their names.  Return whether there were any."""
         aliased = [(node, alias) for number, node in enumerate(function_items(trees)) if (alias := self._aliases.get((text, number)))]
         selections = enumerate(field_selections(trees))
         found = [node for number, node in selections if (text, number) in self._taken and node.name in self._renames]
+        is_reshaped = False
+        if self._reshaping is not None:
+            is_reshaped = self._reshaping.change_constructors(trees, [each for each in self._constructors if each.place[0] == text])
+            is_reshaped |= self._reshaping.change_literals(trees)
         items = [item for tree in trees for query in find_all(tree, exp.Select, exp.Returning) for item in query.expressions]
         names = [output_name(item, None) for item in items]
         for node in found:
@@ -152,4 +199,4 @@ class _Renaming:
                 item.replace(exp.Alias(alias=identifier(name))).set("this", item)
         for function, (relation, *columns) in aliased:
             function.set("alias", exp.TableAlias(this=identifier(relation), columns=list(map(identifier, columns))))
-        return bool(found or aliased)
+        return bool(found or aliased or is_reshaped)

@@ -11,7 +11,7 @@ from contextlib import suppress
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.bind.facts import IS_BUILT_IN
+from dsdb.sql.bind.facts import IS_BUILT_IN, SELECTION
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import OBJECT_CALLS
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, unify, with_blanks
@@ -228,6 +228,11 @@ def _bind_as_cast(node: exp.Expr, arguments: list[Scalar], target: SqlType, bind
     return cast_to(with_clock(arguments[0], target, binder), target)
 
 
+def _bind_row_call(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
+    row = exp.Tuple(expressions=arguments)
+    return binder.bind(SELECTION.set(row, SELECTION.of(node)) if SELECTION.is_on(node) else row)
+
+
 def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     if len(arguments) != 1:
         raise SqlSyntaxError("pg_typeof() takes one argument", position=position_of(node))
@@ -309,7 +314,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "quote_ident": _bind_quote_ident,
     "pg_typeof": _bind_typeof,
     "date_part": _bind_date_part,
-    "row": lambda node, arguments, binder: binder.bind(exp.Tuple(expressions=arguments)),
+    "row": _bind_row_call,
     "WITH_FIELD": bind_with_field,
     "current_schemas": _bind_current_schemas,
     **dict.fromkeys(_NOW, _bind_now),

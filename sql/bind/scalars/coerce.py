@@ -18,7 +18,7 @@ from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.meant_types import as_meant, beside_meant, is_meant_for
 from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_unknown_fields
 from dsdb.sql.bind.scalars.session_formats import cast_in_formats, clock_reading
-from dsdb.sql.bind.stored.notes import note_type
+from dsdb.sql.bind.stored.notes import note_row_type, note_type
 from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
@@ -221,6 +221,7 @@ def _coerce_fields(node: Scalar, target: SqlType, context: CastContext) -> Scala
         raise _with_position(error, node)
     if items is None:
         return _cast_in_formats(node, target, context is CastContext.EXPLICIT)
+    note_row_type(node, target)
     return make_row([_as_field(item, type_.base, context) for item, type_ in zip(items, target.fields.types)], target)
 
 

@@ -11,7 +11,7 @@ from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
 from dsdb.sql.bind.scalars.coerce import as_view_column, coerce_exactly
 from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
-from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.stored.notes import RowConstructor, current_notes
 from dsdb.sql.errors import (
     AmbiguousColumnError,
     DatatypeMismatchError,
@@ -31,7 +31,10 @@ from dsdb.sqlglot_copy import exp
 
 @rule(exp.Tuple)
 def _bind_row(node: exp.Expr, binder: Binder) -> Scalar:
-    return make_row([binder.bind(item) for item in without_stars(node.expressions, binder.bind)])
+    row = make_row([binder.bind(item) for item in without_stars(node.expressions, binder.bind)])
+    if SELECTION.is_on(node) and (notes := current_notes()) is not None:
+        notes.constructors[id(row.operands)] = RowConstructor(SELECTION.of(node), row.operands)
+    return row
 
 
 def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], Scalar]) -> list[exp.Expr]:

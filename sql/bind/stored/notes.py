@@ -11,6 +11,7 @@ from typing import NamedTuple
 from dsdb.sql.catalog.code.casts import CastDescriptor
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.parse.trees import Fact
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Kind
@@ -50,6 +51,14 @@ class FunctionColumns(NamedTuple):
     relation: str
     names: list[str]
     parts: list[tuple[int, list[str]]]
+
+
+class RowConstructor(NamedTuple):
+    """A ROW(…).  place: its stored text, and its place among the `row_constructors`.  type_id: of the row type that it gets, or 0."""
+
+    place: tuple[str, int]
+    items: Sequence[Scalar]
+    type_id: int = 0
 
 
 class Annotation:
@@ -104,6 +113,8 @@ class Notes:
         """The id of the row's type in each `(row).field` of stored texts, by the text and the place among its `field_selections`."""
         self.function_columns: dict[tuple[str, int], FunctionColumns] = {}
         """By the stored text, and the place among its `function_items`."""
+        self.constructors: dict[int, RowConstructor] = {}
+        """The ROW(…) of stored texts, by the id() of their bound items, which all copies of the bound row share."""
         self.grouped_tables: set[int] = set()
         """Ids of the tables whose columns are used ungrouped, because their primary key is grouped."""
         self.since = 1
@@ -130,6 +141,12 @@ def note_type(position: int | None, type_: SqlType) -> None:
     if position is not None and (notes := _notes.get()) is not None:
         # The fields of an INTERVAL decide what its text means.
         notes.types.setdefault(position, set()).add(type_.base if type_.kind is Kind.INTERVAL else type_.plain)
+
+
+def note_row_type(row: Scalar, type_: SqlType) -> None:
+    """Note the type that the context gives to a row."""
+    if (notes := _notes.get()) is not None and (found := notes.constructors.get(id(row.operands))) is not None:
+        notes.constructors[id(row.operands)] = found._replace(type_id=type_.row_type_id)
 
 
 def note_since(version: int) -> None:

@@ -141,8 +141,14 @@ def function_items(trees: Sequence[exp.Expr]) -> list[exp.Expr]:
     return [node for node in items if not isinstance(node.this, exp.Identifier | exp.Subquery)]
 
 
+def row_constructors(trees: Sequence[exp.Expr]) -> list[exp.Expr]:
+    """Return each ROW(a, b) and (a, b) in the parsed statements of a text."""
+    nodes = [node for tree in trees for node in find_all(tree, exp.Tuple, exp.Anonymous)]
+    return [node for node in nodes if isinstance(node, exp.Tuple) or node.name == "row"]
+
+
 def _mark_selections(text: str, trees: Sequence[exp.Expr]) -> None:
-    for number, node in (*enumerate(field_selections(trees)), *enumerate(function_items(trees))):
+    for number, node in (*enumerate(field_selections(trees)), *enumerate(function_items(trees)), *enumerate(row_constructors(trees))):
         SELECTION.set(node, (text, number))
 
 

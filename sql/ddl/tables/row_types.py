@@ -7,7 +7,8 @@
 
 Invariants:
 - No type contains itself.
-- Each stored text follows a renamed field (`field_renames`).  It still binds afterwards, and a view keeps the types of its columns.
+- Each stored text follows a renamed, added or dropped field (`field_renames`).  It still binds afterwards, and a view keeps the types of
+  its columns.
 """
 
 import re
@@ -20,6 +21,7 @@ from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.enum_migration import replace_dependent
 from dsdb.sql.bind.definitions.field_renames import ROW_FUNCTIONS, bindings, follow_fields, may_expand_rows, may_name
+from dsdb.sql.bind.definitions.row_shapes import may_spell_rows
 from dsdb.sql.bind.definitions.views import present_types
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -48,7 +50,8 @@ _FIELD_OF = r"[)\]]\s*\.\s*"
 _ROW_ARRAY = r'(?:array_agg\(|ARRAY\[|ARRAY\( ?SELECT )(?:\w+|"[^"]+")(?:\.\*)?[ ,)\]]'
 """An array of whole rows, which names no type."""
 _INDIRECT_USERS = ObjectIndex()
-"""Under "field": the objects whose texts may take a field from a row; under "any": the tables whose texts may meet any type."""
+"""Under "field": the objects whose texts may take a field from a row; under "any": the tables whose texts may meet any type;
+under "rows": the members whose texts `may_spell_rows`."""
 _ROW_EXPANDERS = ObjectIndex(
     lambda objects: [
         each
@@ -69,6 +72,9 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     if _has_type(new, old.table_id) or catalog.tables_with_row_type(old.table_id):
         return True
     lost = _lost_fields(before, after)
+    naming = objects_naming(catalog, old.database_id, [str(old.table_id)])
+    if any(old.table_id in type_ids_in(text) for each in naming for text in stored_texts(each)):
+        return True
     if any(lost or _may_shift(text, _lost_fields(after, before)) for text in _expanding_texts(old, catalog)):
         return True
     if not lost:
@@ -107,6 +113,8 @@ def _indirect_uses(desc: InSchema) -> Iterator[str]:
         yield "field"
     if isinstance(desc, TableDescriptor) and (desc.policies or any(type_ids_in(text) or routine_ids_in(text) for text in texts)):
         yield "any"
+    if isinstance(desc, Member) and any(map(may_spell_rows, texts)):
+        yield "rows"
 
 
 def _lost_fields(old: SqlType, new: SqlType) -> list[str]:
@@ -180,12 +188,8 @@ def follow_row_change(
         raise InvalidTableDefinitionError(f"composite type {old} cannot be made a member of itself")
     if old.fields.names != new.fields.names or dropped:
         kept = {(renames or {}).get(name, name): name for name in old.fields.names if name not in dropped}
-        follow_fields(
-            type_id,
-            {name: kept.get(name) for name in new.fields.names},
-            editor,
-            StatementBinder(editor.catalog, session, never_run).as_root(),
-        )
+        before = StatementBinder(editor.catalog, session, never_run).as_root()
+        follow_fields(old, {name: kept.get(name) for name in new.fields.names}, _possible_spellers(type_id, before), editor, before)
     binder = StatementBinder(editor.catalog.changed(editor.changes), session, never_run).as_root()
     for table in binder.catalog.in_order(filter(None, map(binder.catalog.table_by_id, binder.catalog.tables_with_row_type(type_id)))):
         users = [column for column in table.columns if contains_type(column.type, type_id)]
@@ -230,6 +234,13 @@ def _check_domain(domain: DomainDescriptor, what: str, binder: StatementBinder) 
             continue  # it uses its own domain, and fails before the change too
         except UndefinedColumnError as error:
             raise DependentObjectsError(f'{what} because constraint "{check.name}" depends on it', detail=error.message) from None
+
+
+def _possible_spellers(type_id: int, binder: StatementBinder) -> Iterator[TableDescriptor | Member]:
+    """Yield the objects whose stored texts can have a literal or a constructor of a type."""
+    yield from _possible_users(type_id, binder)
+    members = _INDIRECT_USERS.finder(binder.catalog, binder.database.database_id, _indirect_uses).objects("rows")
+    yield from (each for each in binder.catalog.in_order(members) if isinstance(each, Member))
 
 
 def _possible_users(type_id: int, binder: StatementBinder) -> Iterator[TableDescriptor]:
