@@ -85,16 +85,28 @@ class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False, dict=True):
     def parts(self) -> "Sequence[Operator | Subplan]":
         """The operators and subplans directly below it."""
         parts: list[Operator | Subplan] = []
+        for part in self._members():
+            if isinstance(part, Operator):
+                parts.append(part)
+            elif part.operands or isinstance(part, PlannedQuery):
+                parts += subplans_in(part)
+        return parts
+
+    @property
+    def own_scalars(self) -> Sequence[Scalar]:
+        """The scalars that it evaluates itself."""
+        return [part for part in self._members() if isinstance(part, Scalar)]
+
+    def _members(self) -> "list[Operator | Scalar]":
+        members: list[Operator | Scalar] = []
         waiting = [getattr(self, name) for name in _fields_with_parts(type(self))]
         while waiting:
             part = waiting.pop()
-            if isinstance(part, Operator):
-                parts.append(part)
-            elif isinstance(part, Scalar):
-                parts += subplans_in(part) if part.operands or isinstance(part, PlannedQuery) else ()
+            if isinstance(part, (Operator, Scalar)):
+                members.append(part)
             elif type(part) is tuple or isinstance(part, SortKey):
                 waiting += reversed(part)
-        return parts
+        return members
 
 
 @cache

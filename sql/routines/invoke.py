@@ -83,7 +83,7 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
         await attempt.pause()
     if attempt.speculative is not None:
         attempt.admit(effect_of_language(routine.language))
-    body = _compiled(execution, call, trigger)
+    body = compiled_body(execution, call, trigger)
     frame: Frame = execution.services.new_frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs)
     has_settings = routine.is_security_definer or bool(routine.settings)
     is_atomic, is_trigger = has_settings or not routine.is_procedure, trigger is not None
@@ -106,10 +106,11 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
 
 def try_batch(execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], allowed: Allowed) -> Awaitable[T | None]:
     """Implement `call_batches.try_batch`."""
-    return run_batch(_compiled, execution, names, work, allowed)
+    return run_batch(compiled_body, execution, names, work, allowed)
 
 
-def _compiled(execution: Execution, call: RoutineCall, trigger: TriggerEvent | None) -> Body:
+def compiled_body(execution: Execution, call: RoutineCall, trigger: TriggerEvent | None) -> Body:
+    """Return the body for a call, from the node's cache if it is there.  Raises SqlErrors."""
     bodies, routine = execution.services.bodies, call.routine
     key = (routine.routine_id or routine.body, call.types, call.result, None if trigger is None else trigger.table.table_id)
     known: tuple[RoutineCall, Body] | None = bodies.get(key)

@@ -119,9 +119,9 @@ class SqlBody:
             is_result = number == len(self._steps) and self._call.result != VOID
             if planned.is_write and not is_result:
                 await planned.write()
-            elif planned.is_write or number < len(self._steps):
+            elif not planned.has_rows or number < len(self._steps):
                 raise OutOfStepError(f"statement {number} of {self._call.routine.name}() is no plain write, and not the last query")
-            elif is_result:
+            elif is_result and not batch.is_dry:
                 found = await planned.rows(1)
                 values = iter(await self._values(frame, Result("", planned.columns, [rows[0] for rows in found if rows]), ALL))
                 results = CallValues.of_items(results.type, [next(values) if rows else None for rows in found])

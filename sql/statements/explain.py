@@ -14,6 +14,7 @@ from functools import partial
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.duckdb_queries.select import batches_of
@@ -47,6 +48,9 @@ from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import BIGINT, INT, JSON, TEXT
 from dsdb.storage.python_source import recorded_texts
 from dsdb.timeline import TIMELINE, Purpose, Times, spending
+
+with deferrable_imports():
+    from dsdb.sql.statements.explain_routines import forecast_lines
 
 
 class _Explained(Result, eq=False, kw_only=True):
@@ -100,7 +104,7 @@ class ExplainPlan:
     async def run(self, execution: Execution) -> Result:
         """Describe the plan."""
         inner, options, seconds, stages = self._inner, self._options, None, list[StageLines]()
-        before, viewer = TIMELINE.get().times(), Viewer(execution)
+        before, viewer, forecasts = TIMELINE.get().times(), Viewer(execution), list[str]()
         if isinstance(inner, QueryPlan):
             execution.parameters = (*[None] * self._unbound, *execution.parameters)
             await inner.fetch_values(execution)
@@ -120,15 +124,17 @@ class ExplainPlan:
                 node = describer.node(tree.root, (values or ())[: -len(STATEMENT_VALUES)])
                 stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
                 code = await run_in_thread(_code_lines, tree.root) if options.has_code else []
+            if not options.analyze and (inner.query.effects.routines or inner.query.effects.writes):
+                forecasts = await forecast_lines(tree.root, inner.query, execution)
         else:
             node, code = Node(title="Utility Statement"), []
 
         def lines(times: Times) -> list[str]:
-            routines = _routine_lines(execution.attempt.nesting)
-            summary = Summary(seconds, viewer.shown_times(times), routines) if seconds is not None and options.has_summary else None
-            return (
-                [document_text(node, stages, options, summary)] if options.format != "TEXT" else [*text_of(node, options, summary), *code]
-            )
+            summary = Summary(seconds, viewer.shown_times(times)) if seconds is not None and options.has_summary else None
+            routines = forecasts if summary is None else _routine_lines(execution.attempt.nesting)
+            if options.format != "TEXT":
+                return [document_text(node, stages, options, summary, routines)]
+            return [*text_of(node, options, summary, routines), *code]
 
         result = _Explained("EXPLAIN", columns=plan_columns(options, execution.session), lines=lines, has_times=seconds is not None)
         result.show(before)

@@ -42,12 +42,16 @@ TABLES = """
     CREATE SEQUENCE tickets;
     CREATE TABLE twin (id int DEFAULT nextval('log_id_seq'), item int);
     CREATE TABLE linked (item int REFERENCES parents ON DELETE CASCADE, body text);
+    CREATE TABLE audit (id bigserial PRIMARY KEY, item int CHECK (item <> 140), price numeric(6,1) DEFAULT 1.25, body varchar(300),
+        twice int GENERATED ALWAYS AS (item * 2) STORED);
+    CREATE TABLE details (id serial, audit int REFERENCES audit, body text);
     CREATE TABLE tags (item int PRIMARY KEY, uses int);
     CREATE TABLE parted (id serial, item int, body text) PARTITION BY RANGE (item);
     CREATE TABLE parted_low PARTITION OF parted FOR VALUES FROM (MINVALUE) TO (9);
     CREATE TABLE parted_rest PARTITION OF parted DEFAULT;
     CREATE TABLE versioned (id int PRIMARY KEY, total int, version int);
     CREATE FUNCTION label_of(int) RETURNS text LANGUAGE sql STABLE AS 'SELECT label FROM parents WHERE id >= $1 ORDER BY id';
+    CREATE FUNCTION audit_it(int) RETURNS int LANGUAGE sql AS 'INSERT INTO audit (item) VALUES ($1) RETURNING id';
     CREATE FUNCTION note_it(int) RETURNS void LANGUAGE sql AS $$INSERT INTO log (op, item) VALUES ('sql', $1)$$"""
 PARTITIONED = (
     TABLES.replace("(qty * 2) STORED)", "(qty * 2) STORED) PARTITION BY RANGE (id)")
@@ -67,7 +71,7 @@ VERSIONING = (
     "PERFORM pg_notify('changes', 'version ' || NEW.total)",
 )
 """Bodies for the trigger of a table that other triggers write."""
-NAMES = ("parents", "items", "log", "twin", "linked", "tags", "parted", "versioned", "timed")
+NAMES = ("parents", "items", "log", "twin", "linked", "tags", "parted", "versioned", "audit", "details", "timed")
 REFILL = f"""
     SET session_replication_role = replica;
     {" ".join([f"DELETE FROM {name};" for name in reversed(NAMES)])}
@@ -76,6 +80,7 @@ REFILL = f"""
         FROM generate_series(1, {ROWS}) g;
     INSERT INTO versioned SELECT g, 0, 0 FROM generate_series(0, 5) g;
     RESET session_replication_role;
+    SELECT setval('audit_id_seq', 1), setval('details_id_seq', 1);
     SELECT setval('log_id_seq', 1), setval('parted_id_seq', 1), setval('tickets', 1000), nextval('tickets')"""
 _OF_ROW = {"id": "coalesce(NEW.id, OLD.id)", "qty": "NEW.qty", "parent": "coalesce(NEW.parent, OLD.parent)", "note": "OLD.note"}
 _OF_ARGUMENTS = {"id": "a", "qty": "(a * 3 % 7)", "parent": "(a / 6)", "note": "b"}
@@ -135,7 +140,33 @@ class BodyGenerator:
         of_trigger = ["TG_OP = 'UPDATE'", "NEW IS DISTINCT FROM OLD", "NEW.qty IS DISTINCT FROM OLD.qty", "NEW IS NULL"]
         return self._one(*choices, *of_trigger if self._is_trigger else ())
 
+    def _returning(self) -> str:
+        insert, strict = f"INSERT INTO audit (item, body) VALUES ({self.number()}, {self.text()})", self._one("", "STRICT")
+        choices = [
+            *[f"{insert} RETURNING id INTO {strict} n"] * 3,
+            f"{insert} RETURNING id, price, upper(body) || n INTO {strict} n, d, s",
+            f"{insert} RETURNING item + 1, body INTO {strict} r; s := r::text",
+            "INSERT INTO parted (item) VALUES ({id}) RETURNING id, item INTO d, s",
+            f"EXECUTE 'INSERT INTO audit (price) VALUES ($1 / 7.0) RETURNING id, price' INTO {strict} n, d USING {{id}}",
+            f"FOR n IN {insert} RETURNING id LOOP s := n; END LOOP",
+            "n := audit_it({id})",
+        ]
+        later = ["INSERT INTO details (audit, body) VALUES (n, concat(s, d, FOUND))"] * 3
+        later += ["GET DIAGNOSTICS d = ROW_COUNT; INSERT INTO details (body) VALUES (concat(n, '/', d))"]
+        if not self._is_tame:
+            choices += [
+                f"{insert} RETURNING id, twice INTO n, s",
+                f"{insert} RETURNING 100 / (id - 9) INTO n",
+                f"{insert} RETURNING id",
+                "INSERT INTO audit (item) VALUES ({id} * 7) RETURNING id INTO n",
+                f"UPDATE parents SET total = total + 1 WHERE id = {{qty}} RETURNING total INTO {strict} d",
+            ]
+            later += ["INSERT INTO details (audit) VALUES (least(n + 1, 9))", "INSERT INTO details (audit) VALUES (nullif(n - 1, 1))"]
+        return f"{self._one(*choices)}; {self._one(*later)}"
+
     def _write(self) -> str:
+        if self._chance.random() < 0.25:
+            return self._returning()
         number, text = self.number(), self.text()
         choices = [f"INSERT INTO log (item, body) VALUES ({number}, {text})", f"INSERT INTO log (op, item) VALUES ({text}, {{id}})"] * 3
         choices += [
@@ -186,6 +217,8 @@ class BodyGenerator:
             "SELECT min(id) INTO n FROM parents WHERE id >= {parent} HAVING count(*) > n",
             "PERFORM FROM parents WHERE id > {qty}",
             f"RAISE {self._one('NOTICE', 'DEBUG', 'DEBUG')} 'at % with %', {{id}}, {self.text()}",
+            "PERFORM FROM parents WHERE id < {parent}; GET DIAGNOSTICS n = ROW_COUNT",
+            "GET DIAGNOSTICS n = ROW_COUNT",
             "ASSERT {id} > -1",
             "BEGIN SELECT current_setting('app.unset') INTO s; EXCEPTION WHEN undefined_object THEN s := SQLERRM; END",
             "BEGIN s := 'x'; n := s; EXCEPTION WHEN division_by_zero THEN n := 0; WHEN OTHERS THEN n := length(SQLSTATE); END",
@@ -202,7 +235,6 @@ class BodyGenerator:
                 "IF {id} = 21 THEN RAISE EXCEPTION 'refused %', {id}; END IF",
                 "SELECT id INTO STRICT n FROM parents WHERE id > {parent} + 3",
                 "FOR i IN 1..{id} LOOP n := n + i; END LOOP",
-                "PERFORM FROM parents WHERE id < {parent}; GET DIAGNOSTICS n = ROW_COUNT",
                 "s := r.label",
             ]
         return self._one(*choices)
@@ -410,6 +442,10 @@ def _connect(stack: ExitStack, url: str, name: str, tables: str) -> psycopg.Conn
     return connection
 
 
+def _has_only_batches(plan: str) -> bool:
+    return " calls in " in plan and "one call at a time" not in plan
+
+
 def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, counts: Counter[str]) -> Iterator[str]:
     chance = Random(seed)
     routines = draw_routines(chance)
@@ -417,13 +453,15 @@ def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, count
         connection.execute("; ".join(routines).encode())
     level = chance.choice(("serializable", "read committed"))
     ours.execute(f"SET default_transaction_isolation = '{level}'".encode())
-    # SQL leaves open whether a serial column gets its number before or after a function in the same row takes one.
+    # SQL leaves open whether a serial column gets its number before or after a function in the same row takes one, or fails.
     texts = " ".join(routines)
-    has_open_order = re.search("INSERT|note_it|nextval|versioned", " ".join(routines[:2])) and re.search("INSERT[^;]*helper_", texts)
+    takes_numbers = re.search("INSERT|note_it|audit_it|nextval|versioned", " ".join(routines[:2]))
+    catches_errors = re.search("INSERT[^;]*helper_[^$]*EXCEPTION WHEN", texts)
+    has_open_order = (takes_numbers or catches_errors) and re.search("INSERT[^;]*helper_", texts)
     # Nor does it fix the order in which an UPDATE of several rows fires their triggers.
     has_open_order = has_open_order or re.search("UPDATE versioned[^;]*WHERE id <=", texts)
     statements, created = [draw_statement(chance) for _ in range(4)], [each for each in routines if not each.startswith("DROP")]
-    if statements[0].is_ordered and not re.search("nextval|RETURNING id", texts):
+    if statements[0].is_ordered and not re.search("nextval|RETURNING|audit_it", texts):
         counts["beside a writer"] += 1
         if difference := _beside_writer(ours, statements[0], chance, level):
             yield "\n    ".join([f"seed {seed}: {statements[0].text}", *created, difference])
@@ -436,10 +474,13 @@ def _case(theirs: psycopg.Connection, ours: psycopg.Connection, seed: int, count
         for each in found.values() if "EXCEPTION WHEN" in texts else ():
             each.pop("next number", None)  # a batch that meets a caught error may leave a larger gap too
         counts["statements"] += 1
+        forecast = "" if statement.copied else str(ours.execute(f"EXPLAIN {statement.text}".encode()).fetchall())
         counts["with errors"] += "error" in found["batches on"]
         if "error" not in found["batches on"] and not statement.copied:
             plan = outcome(ours, Statement(f"EXPLAIN ANALYZE {statement.text}")).get("rows")
             counts["with batches"] += " calls in " in str(plan)
+            # EXPLAIN cannot know the rows, for example those that WHEN chooses.  So this is counted, and is no difference.
+            counts["with batches that EXPLAIN has ruled out"] += "one call at a time" in forecast and _has_only_batches(str(plan))
         for (one, first), (other, second) in itertools.pairwise(found.items()):
             if (key := next((key for key in ("error", *first) if first.get(key) != second.get(key)), None)) is not None:
                 lines = [f"seed {seed}: {key} of {statement.text}", *created]

@@ -41,6 +41,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.storage.wanted_columns import WantedColumns
 
 if TYPE_CHECKING:
+    from dsdb.sql.bind.queries.whole_query import WholeQuery
     from dsdb.sql.execute.operators.call_batches import BusyTable
 
 STEPS_PER_CALL_MAX = 32
@@ -67,13 +68,8 @@ class SharedCalls(msgspec.Struct, eq=False):
 
     def are_alone(self, execution: Execution) -> bool:
         """Tell whether the statement has no effects that could come between two calls, and that these could see."""
-        if not execution.runs_statements or execution.query is None or (effects := execution.query.effects).locks:
-            return False
-        if not execution.services.effects.keys().isdisjoint(effects.calls):
-            return False
-        if self.is_volatile:
-            return not effects.writes and len(effects.routines) <= len(self.routines)
-        return all(call.routine.volatility != "v" for call in effects.routines)
+        query = execution.query
+        return execution.runs_statements and query is not None and are_only_effects(self.routines, query, execution)
 
     async def together(self, rows: Sequence[Row], run: Run, *, is_each_wanted: bool = True) -> Sequence[Row] | None:
         """Take rows through the step as one batch.  Return None, without any effect, if they must go in another way."""
@@ -87,6 +83,16 @@ class SharedCalls(msgspec.Struct, eq=False):
         """Do the same for calls without effects, between which the statement writes a table."""
         found: Sequence[Row] | None = await run.execution.services.call_together(self, rows, run, is_each_wanted=False, busy=busy)
         return found
+
+
+def are_only_effects(routines: Sequence[RoutineDescriptor], query: "WholeQuery", execution: Execution) -> bool:
+    """Tell whether a query has no other effects than some of its calls, which are all volatile or all not."""
+    effects = query.effects
+    if effects.locks or not execution.services.effects.keys().isdisjoint(effects.calls):
+        return False
+    if routines[0].volatility == "v":
+        return not effects.writes and len(effects.routines) <= len(routines)
+    return all(call.routine.volatility != "v" for call in effects.routines)
 
 
 async def gather_calls(calls: SharedCalls, produce: Producer, take_each: Expansion, run: Run, consume: Consumer, wanted: int) -> int:

@@ -102,7 +102,7 @@ def _leaves_rows_alone(mutate: Mutate) -> bool:
     return mutate.write.command == MERGE and all(map(is_immediate, conditions))
 
 
-def _calls_only_in_values(mutate: Mutate) -> bool:
+def calls_only_in_values(mutate: Mutate) -> bool:
     """Tell whether a plain write calls volatile functions in its values, and has no other effects between its rows."""
     write = mutate.write
     if not mutate.calls_volatile or mutate.is_streamed or write.is_ordered or write.command not in (INSERT, UPDATE):
@@ -123,7 +123,7 @@ class _Mutation:
             compile_,
             shares_table=mutate.shares_table,
             calls_volatile=mutate.calls_volatile,
-            calls_only_in_values=_calls_only_in_values(mutate),
+            calls_only_in_values=calls_only_in_values(mutate),
             keeps_order=write.conflict is None,
         )
         self._compiled, self._given = compiled, (given := tuple(map(ResultColumn, mutate.source.columns, mutate.source_types)))

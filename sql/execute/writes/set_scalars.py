@@ -74,6 +74,10 @@ class SetScalar:
         self._may_lengthen = any(isinstance(node, Call) and node.name in LENGTHENING for node in own_nodes(scalar))
         self._forms: dict[frozenset[str], _Form] = {}
 
+    def is_constant(self, inputs: Mapping[str, CallValues]) -> bool:
+        """Tell whether all calls are sure to get the same value."""
+        return not self._is_volatile and all(inputs[name].is_same for name in self._names)
+
     async def of(self, inputs: Mapping[str, CallValues], count: int, run: Run) -> CallValues:
         """Return the value for each call.  Raises the errors of the expression."""
         if isinstance(self._scalar, ColumnRef):

@@ -119,9 +119,10 @@ class CompiledWrite:
         """Compile an action over rows with some columns, which begin with the old row unless the action inserts."""
         return WriteSteps(() if action.command == NOTHING else list(self._listed(action, given)), has_olds=action.command != INSERT)
 
-    def steps_after_values(self, action: Action) -> WriteSteps:
-        """Compile an INSERT over rows that have a value for each column, but no numbers of sequences yet."""
-        return WriteSteps([each for each in self._listed(action, ()) if not isinstance(each[1], _Assign)])
+    def steps_after_values(self, action: Action, numbered: Collection[int]) -> WriteSteps:
+        """Compile an INSERT over rows that have a value for each column, but numbers of sequences only at some positions."""
+        listed = [(phase, step) for phase, step in self._listed(action, ()) if not isinstance(step, _Assign)]
+        return WriteSteps([(phase, step) for phase, step in listed if not (isinstance(step, _Number) and step.position in numbered)])
 
     def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
         """Compile an action over whole rows that have been led to this leaf.  is_move: it deletes them here, for another leaf."""
@@ -264,7 +265,7 @@ class _Number(ColumnStep):
     """Sets a column to the next values of its sequence."""
 
     def __init__(self, numbered: SequenceDefault, table: TableDescriptor) -> None:
-        self._position, self._sequence, self._chosen = numbered
+        self.position, self._sequence, self._chosen = numbered
         self._column = table.columns[numbered.position]
         self._convert = assignment(BIGINT, self._column)
         self.has_columns = self.is_repeatable = numbered.rows is None
@@ -275,7 +276,7 @@ class _Number(ColumnStep):
         return draw_values(execution, sequence, count) if self._column.hidden else take_values(sequence, count, execution)
 
     async def rows(self, olds: Rows, rows: Rows, writing: Writing) -> Rows:
-        position, made = self._position, list(rows)
+        position, made = self.position, list(rows)
         places = range(len(rows)) if self._chosen is None else [at for at in range(len(rows)) if writing.source_rows + at in self._chosen]
         for at, value in zip(places, await self._take(len(places), writing.run) if places else ()):
             made[at] = (*rows[at][:position], self._convert(value), *rows[at][position + 1 :])
@@ -285,7 +286,7 @@ class _Number(ColumnStep):
         values = await self._take(rows.num_rows, writing.run)
         numbers = pa.array(np.arange(len(values)) * values.step + values.start if isinstance(values, range) else values, pa.int64())
         converted = ColumnConverter(BIGINT, self._column).convert(numbers, writing.source_rows + 1)
-        return rows.set_column(self._position, rows.schema.field(self._position), converted)
+        return rows.set_column(self.position, rows.schema.field(self.position), converted)
 
 
 class _BeforeTriggers(WriteStep):

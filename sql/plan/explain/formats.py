@@ -60,27 +60,28 @@ class Node(msgspec.Struct, kw_only=True):
 
 
 class Summary(NamedTuple):
-    """The times of EXPLAIN ANALYZE.  run_s: of the operators; times: of the whole statement; routines: how each has run for many rows."""
+    """The times of EXPLAIN ANALYZE.  run_s: of the operators; times: of the whole statement."""
 
     run_s: float
     times: Times
-    routines: Sequence[str] = ()
 
 
-def text_of(root: Node, options: ExplainOptions, summary: Summary | None) -> list[str]:
-    """Return the lines of EXPLAIN."""
+def text_of(root: Node, options: ExplainOptions, summary: Summary | None, routines: Sequence[str] = ()) -> list[str]:
+    """Return the lines of EXPLAIN.  routines: say how each runs for many rows."""
     details = dict(root.details)
-    ending = [f"Executor: {details.pop('Executor')}"] if "Executor" in details else []
+    ending = [*routines, *([f"Executor: {details.pop('Executor')}"] if "Executor" in details else [])]
     if summary is not None:
-        ending = [*_time_lines(summary.times), *_python_lines(_python_work(root)), *summary.routines, *ending]
+        ending = [*_time_lines(summary.times), *_python_lines(_python_work(root)), *ending]
         ending.append(f"Execution Time: {summary.run_s * 1e3:.3f} ms")
     return [*_lines(msgspec.structs.replace(root, details=details), options), *ending]
 
 
-def document_text(root: Node, stages: Sequence[StageLines], options: ExplainOptions, summary: Summary | None) -> str:
+def document_text(
+    root: Node, stages: Sequence[StageLines], options: ExplainOptions, summary: Summary | None, routines: Sequence[str]
+) -> str:
     """Return EXPLAIN in the format JSON, XML or YAML."""
     gateway, *others = list(map(stage_document, stages)) or [{"stage": "gateway"}]
-    gateway |= {"lines": text_of(root, options, summary), "Plan": _document(root, options)}
+    gateway |= {"lines": text_of(root, options, summary, routines), "Plan": _document(root, options)}
     gateway |= {} if summary is None else _time_document(summary.times) | {"Execution Time": round(summary.run_s * 1e3, 3)}
     gateway |= {} if summary is None else {"Python": _python_document(_python_work(root))}
     encoded = msgspec.json.encode([gateway, *others])

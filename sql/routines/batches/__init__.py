@@ -8,6 +8,7 @@ one call after another.
     statements  an expression, a query or a write of a body, for some calls
     formulas    scalars that call routines
     clocks      times and time-ordered ids in the order of the calls
+    forecasts   a batch that only looks for obstacles, for EXPLAIN
     joined_runs many runs of a query as one join
     query_steps the batches of the functions in a query
     writes      the writes that wait for the end of a trial

@@ -3,19 +3,21 @@
 Invariants:
 - The results, the written rows, their numbers from sequences, the notices and the notifications are those of one call after another.
 - No call reads a table that a call writes, or that the calling statement is in the middle of writing.
+  A foreign key may refer to the row that its own call has inserted.
 - A batch that fails leaves nothing.  The calls that replace it get the numbers that it has taken from sequences.
 - Under READ COMMITTED, all queries of a trial share one fresh snapshot (rule 47).  A write may wait for a lock, after which single calls
   would read newer rows.  So a batch that writes repeats its queries once it has all locks, and fails if a result has changed.
 """
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, nullcontext
 from operator import itemgetter
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
 
+from dsdb.sql.bind.writes.bound_write import SequenceDefault
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
@@ -23,6 +25,7 @@ from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.execute.operators.call_batches import Allowed, Returned
 from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_values
 from dsdb.sql.execute.operators.calls_ahead import STEPS_PER_CALL_MAX
+from dsdb.sql.execute.writes.column_casts import assignment
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding, clear_frames
@@ -35,13 +38,13 @@ from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.subtransactions import subtransaction
 from dsdb.sql.session.commands.definers import own_settings
 from dsdb.sql.session.commands.notifications import notification_of
-from dsdb.sql.session.commands.sequences import next_values, numbers_on_trial, usable_sequence
-from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.commands.sequences import next_values, numbers_on_trial, take_values, usable_sequence
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.locks.tables import TableChangedError
 from dsdb.sql.session.state.attempt import BatchCounts, Nesting, OutOfStepError
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
-from dsdb.sql.types.sql_type import BIGINT, VOID
+from dsdb.sql.types.sql_type import BIGINT, VOID, SqlType
 
 T = TypeVar("T")
 
@@ -71,8 +74,18 @@ Bodies = Callable[[Execution, RoutineCall, TriggerEvent | None], object]
 """Returns a compiled `Body`."""
 
 
+def unknown_values(type_: SqlType) -> CallValues:
+    """Return a value that the one call of a dry batch does not know.  Known values are those that are `is_same`."""
+    if type_.fields is None:
+        return CallValues.of_items(type_, [None])
+    return CallValues.of_fields(type_, list(map(unknown_values, type_.fields.types)), 1)
+
+
 class Batch:
     """The trial of a batch.  Implements `CallBatch`."""
+
+    is_dry = False
+    """Whether it only binds the statements of the bodies, for EXPLAIN (`forecasts`)."""
 
     def __init__(self, execution: Execution, nesting: Nesting, bodies: Bodies, allowed: Allowed) -> None:
         self._execution, self._nesting, self._bodies = execution, nesting, bodies
@@ -83,6 +96,8 @@ class Batch:
         """The routines in progress that have a user or settings of their own."""
         self.calls: dict[str, int] = defaultdict(int)
         """By the names of the routines."""
+        self.possible_obstacles: list[str] = []
+        """Of a dry batch: those that depend on the values of the calls."""
         self._depth = 0
         self._is_volatile: bool | None = None
         """Whether its outermost routines are."""
@@ -149,19 +164,42 @@ class Batch:
         if not self.may_have_effects or not names.is_same or names.is_null:
             raise OutOfStepError("calls nextval() under a condition, or for several sequences")
         sequence_id = usable_sequence(execution, names.first, Right.USAGE | Right.UPDATE).sequence_id
-        of_writes = [each.write.sequence_ids for own in self._writes.values() for each in own]
-        if any(sequence_id in used for used in (self._sequence_ids, *of_writes)):
-            raise OutOfStepError("calls nextval() for a sequence that has another use")
-        self._sequence_ids.add(sequence_id)
-        self._last_numbers.append((self._count_effect(order), sequence_id))
+        self._claim_sequence(sequence_id, order, "calls nextval() for")
+        if self.is_dry:
+            return unknown_values(BIGINT)
         [values] = await next_values(execution, [names.first], names.count)
         return CallValues.of_items(BIGINT, list(values))
+
+    async def serial_values(self, order: Places, numbered: SequenceDefault, table: TableDescriptor, frame: Frame) -> CallValues:
+        """Take the numbers of a serial column for some calls, before their rows are written.  Raises as `call`."""
+        self._check_may_write(frame)
+        self._claim_sequence(numbered.sequence.sequence_id, order, f'takes the numbers for "{table.name}" from')
+        column, transaction = table.columns[numbered.position], frame.execution.session.transaction
+        if self.is_dry:
+            return unknown_values(column.type)
+        # The write would stop for these reasons before it took a number.
+        if transaction is None:
+            raise TxnBlockNeededError
+        if transaction.read_only:
+            raise OutOfStepError("writes in a read-only transaction")
+        values = await take_values(numbered.sequence, len(order), frame.execution)
+        return CallValues.of_items(column.type, list(map(assignment(BIGINT, column), values)))
+
+    def _claim_sequence(self, sequence_id: int, order: Places, use: str) -> None:
+        """Note that some calls take numbers during the trial, which must be the only use of their sequence."""
+        of_writes = [each.write.sequence_ids for own in self._writes.values() for each in own]
+        if any(sequence_id in used for used in (self._sequence_ids, *of_writes)):
+            raise OutOfStepError(f"{use} a sequence that has another use")
+        self._sequence_ids.add(sequence_id)
+        self._last_numbers.append((self._count_effect(order), sequence_id))
 
     async def notify(self, order: Places, channels: CallValues, payloads: CallValues) -> CallValues:
         """Run pg_notify() for some calls.  Raises as `call`."""
         if not self.may_have_effects:
             raise OutOfStepError("calls pg_notify() where not each call is sure to be made")
         self._count_effect(order)
+        if self.is_dry:
+            return unknown_values(VOID)
         self.count_memory([channels, payloads])
         for part in slices(list(zip(order.tolist(), channels.items(), payloads.items())), 3):
             self._notifications += [(place, notification_of(self._execution, channel, payload)) for place, channel, payload in part]
@@ -235,8 +273,7 @@ class Batch:
     def hold_write(self, held: HeldWrite, reads: Sequence[TableDescriptor]) -> None:
         """Keep a write until the trial ends.  reads: its tables.  Raises OutOfStepError."""
         execution, write = self._execution, held.write
-        if not self.may_have_effects or not held.context.frame.is_volatile:
-            raise OutOfStepError("writes where not each call is sure to be made")
+        self._check_may_write(held.context.frame)
         earlier = self._writes.setdefault(family := family_id(write.table, execution), [])
         if earlier and not held.is_like(earlier[0]):
             raise OutOfStepError(f'writes to "{write.table.name}" in different ways')
@@ -244,15 +281,28 @@ class Batch:
         if is_overtaking and any(family_id(table, execution) != family for table in reads):
             raise OutOfStepError(f'reads other tables in a write to "{write.table.name}" that would overtake other writes')
         others = [each.write.sequence_ids for own in self._writes.values() if own is not earlier for each in own]
-        if not all(map(write.sequence_ids.isdisjoint, [*others, self._sequence_ids])):
+        late = write.sequence_ids - {each.sequence.sequence_id for each in write.numbered_early}
+        if not all(map(late.isdisjoint, [*others, self._sequence_ids])):
             raise OutOfStepError(f'takes the numbers for "{write.table.name}" from a sequence that has another use')
+        self._referred |= {family_id(table, execution): table for table in self._parents(held)}
         earlier.append(held)
         self._last_effects[family] = max(self._count_effect(held.order), self._last_effects.get(family, (0, 0)))
         self.count_memory(held.columns)
-        parents = filter(None, map(execution.catalog.table_by_id, sorted(write.parent_ids)))
-        self._referred |= {family_id(table, execution): table for table in parents}
         # Each run of a write sees the runs before it.
         self.note_reads([table for table in reads if family_id(table, execution) != family])
+
+    def _check_may_write(self, frame: Frame) -> None:
+        if not self.may_have_effects or not frame.is_volatile:
+            raise OutOfStepError("writes where not each call is sure to be made")
+
+    def _parents(self, held: HeldWrite) -> Iterator[TableDescriptor]:
+        """Yield the tables in which the foreign keys of a write may look for other rows than those that their own call has inserted."""
+        for table, key in held.write.foreign_keys:
+            if (parent := self._execution.catalog.table_by_id(key.parent_id)) is None:
+                continue
+            earlier = self._writes.get(family_id(parent, self._execution), ())
+            if table.table_id != held.write.table.table_id or not any(held.refers_only_to(each, key) for each in earlier):
+                yield parent
 
     def hold_notices(self, frame: Frame, order: Places, notices: Sequence[Notice]) -> None:
         """Keep a notice of each of some calls until the trial ends.  Raises OutOfStepError."""
@@ -310,7 +360,7 @@ async def run_batch(
     """Do what `call_batches.try_batch` does."""
     nesting = execution.attempt.nesting = execution.attempt.nesting or Nesting()
     counts = [nesting.batches.setdefault(name, BatchCounts()) for name in names]
-    if (obstacle := _obstacle(execution, nesting)) or any(each.failures - each.batches >= FAILURES_MAX for each in counts):
+    if (obstacle := statement_obstacle(execution, nesting)) or any(each.failures - each.batches >= FAILURES_MAX for each in counts):
         for each in counts:
             each.obstacle = obstacle or each.obstacle
         return None
@@ -342,7 +392,7 @@ def _only_computes(nesting: Nesting) -> bool:
     return nesting.depth + 1 >= nesting.computing_depth
 
 
-def _obstacle(execution: Execution, nesting: Nesting) -> str:
+def statement_obstacle(execution: Execution, nesting: Nesting) -> str:
     """Tell why a statement must make one call after another, whatever the routine does."""
     session, audit = execution.session, execution.services.audit
     if session.settings["batch_routines"] == "off":

@@ -21,7 +21,7 @@ from dsdb.sql.ir.rewriting import rewritten
 from dsdb.sql.ir.scalars import And, Call, Case, Coalesce, Let, Or, Scalar, column
 from dsdb.sql.ir.sharing import free_let_values
 from dsdb.sql.plan.tree.scalars import is_immediate
-from dsdb.sql.routines.batches.batch import Batch
+from dsdb.sql.routines.batches.batch import Batch, unknown_values
 from dsdb.sql.routines.batches.clocks import CLOCK_CALLS
 from dsdb.sql.session.state.attempt import OutOfStepError
 
@@ -78,8 +78,14 @@ class Formulas:
     async def of(self, columns: Mapping[str, CallValues], batch: Batch, order: Places, begin_run: Callable[[], Run]) -> list[CallValues]:
         """Return the values of each scalar.  order: as of `Batch.call`."""
         inputs, count = dict(columns), len(order)
+
+        async def evaluate(scalar: SetScalar) -> CallValues:
+            if batch.is_dry and not scalar.is_constant(inputs):
+                return unknown_values(scalar.type)
+            return await scalar.of(inputs, count, begin_run())
+
         for name, call, arguments, is_certain in self._calls:
-            values = [await each.of(inputs, count, begin_run()) for each in arguments]
+            values = [await evaluate(each) for each in arguments]
             outer, batch.may_have_effects = batch.may_have_effects, batch.may_have_effects and is_certain
             if call.routine is not None:
                 inputs[name] = await batch.values_of(call.routine, order, values)
@@ -90,7 +96,7 @@ class Formulas:
             else:
                 inputs[name] = await batch.next_values(order, values[0], begin_run().execution)
             batch.may_have_effects = outer
-        return [await each.of(inputs, count, begin_run()) for each in self._scalars]
+        return [await evaluate(each) for each in self._scalars]
 
     async def _draw(self, call: Call, begin_run: Callable[[], Run], count: int) -> CallValues:
         if call.name not in self._clocks:

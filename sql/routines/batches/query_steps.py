@@ -33,7 +33,7 @@ async def call_together(
     """Return the rows that a step makes of some rows; None, without any effect, if it must take them in another way."""
     execution, step = run.execution, calls.step
     query = execution.query
-    may_write = calls.is_volatile and is_each_wanted and query is not None and not _may_stop_early(query)
+    may_write = calls.is_volatile and is_each_wanted and query is not None and not may_stop_early(query)
     scalars: Sequence[Scalar] = [*filter(None, [conjunction(step.scalars)])] if isinstance(step, Keep) else step.scalars
 
     async def work(batch: Batch) -> list[CallValues]:
@@ -54,5 +54,6 @@ async def call_together(
     return list(map(add, rows, values)) if step.keeps_row else values
 
 
-def _may_stop_early(query: WholeQuery) -> bool:
+def may_stop_early(query: WholeQuery) -> bool:
+    """Tell whether a query may leave some of its rows unread."""
     return any(each.counts for each in find_relations(query.tree, Select))

@@ -6,7 +6,7 @@ a query             its runs share one statement and their requests, and calls w
 a write             waits for the end of the trial (`writes`)
 """
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -64,15 +64,19 @@ class Calls(NamedTuple):
         return run
 
 
-def _formulas_of(nodes: Sequence[Scalar]) -> Formulas:
-    """Compile scalars whose parameters become columns."""
+def with_parameter_columns(nodes: Sequence[Scalar]) -> list[Scalar]:
+    """Turn the parameters of some scalars into columns."""
 
     def replaced(node: Scalar) -> Scalar | None:
         if isinstance(node, scalars.Parameter) and node.number > 0:
             return msgspec.structs.replace(column(_name(node.number), node.type, nullable=True), declared=node.declared)
         return None
 
-    return Formulas([rewritten(node, replaced) for node in nodes])
+    return [rewritten(node, replaced) for node in nodes]
+
+
+def _formulas_of(nodes: Sequence[Scalar] | None) -> Formulas | None:
+    return None if nodes is None else Formulas(with_parameter_columns(nodes))
 
 
 def _name(number: int) -> str:
@@ -80,11 +84,12 @@ def _name(number: int) -> str:
 
 
 class _Forms(NamedTuple):
-    """formulas: of a query that is one expression, or of the row of an INSERT."""
+    """formulas: of a query that is one expression, or of the row of an INSERT; returned: of its RETURNING."""
 
     formulas: Formulas | None
     write: WaitingWrite | None
     joined: JoinedRuns | None
+    returned: Formulas | None
 
 
 _FORMS = WeakKeyDictionary[QueryPlan, _Forms]()
@@ -101,7 +106,7 @@ def _forms_of(statement: NestedStatement, query: WholeQuery, parameters: Sequenc
     if values is None and (effects.routines or effects.calls_with_effect):
         raise OutOfStepError("calls a routine or a function with an effect within a query")
     joined = joined_runs(statement, query, parameters) if values is None and write is None else None
-    return _Forms(None if values is None else _formulas_of(values), write, joined)
+    return _Forms(_formulas_of(values), write, joined, _formulas_of(write.returned if write else None))
 
 
 class SetStatement:
@@ -111,11 +116,12 @@ class SetStatement:
         self._calls, self._statement, self._parameters, self._query = calls, statement, parameters, plan.query
         self._untyped = [Parameter(each.type, None) for each in parameters]
         forms = _FORMS.get(plan) or _FORMS.setdefault(plan, _forms_of(statement, plan.query, self._untyped))
-        self._formulas, self._write, self._joined = forms
+        self._formulas, self._write, self._joined, self._returned = forms
         for name in sorted(CLOCK_CALLS & plan.query.effects.calls) if self._formulas is None else ():
             calls.batch.clock(name).leave_to_statement()
         self.columns = plan.columns
         self.is_write = self._write is not None
+        self.has_rows = self._write is None or self._returned is not None
         self.is_expression = self._formulas is not None and self._write is None
 
     async def value(self) -> CallValues:
@@ -132,16 +138,23 @@ class SetStatement:
 
     async def _values(self) -> list[CallValues]:
         assert self._formulas is not None, "it is an expression, or inserts one row"
+        return await self._evaluate(self._formulas, {})
+
+    async def _evaluate(self, formulas: Formulas, row: Mapping[str, CallValues]) -> list[CallValues]:
         columns = {_name(number): each for number, each in enumerate(self._parameters, start=1)}
-        return await self._formulas.of(columns, self._calls.batch, self._calls.order, self._calls.begin_run)
+        return await formulas.of({**columns, **row}, self._calls.batch, self._calls.order, self._calls.begin_run)
 
     async def rows(self, wanted: int) -> list[Sequence[Row]]:
-        """Run a query.  Return the rows of each call: all, or at least as many as are wanted."""
+        """Run a statement that `has_rows`.  Return the rows of each call: all, or at least as many as are wanted."""
+        if self.is_write:
+            return [[row] for row in zip(*[each.items() for each in await self._hold_write()])]
         if self.is_expression:
             own = await self.value()
             return [[(own.first,)]] * own.count if own.is_same else [[(value,)] for value in own.items()]
         (frame, batch, order), types = self._calls, [each.type for each in self._parameters]
         batch.note_reads(self._query.effects.reads)
+        if batch.is_dry:
+            return [[(None,) * len(self.columns)]]
         await batch.begin_reading()
         values = list(zip(*[each.items() for each in self._parameters])) or [()] * len(order)
         keys: Sequence[Hashable] = list(map(repr, values)) if any(each.kind in _SPELLED_KINDS for each in types) else values
@@ -170,13 +183,20 @@ class SetStatement:
 
     async def write(self) -> bool:
         """Keep a write until the trial ends.  Return whether it is known to write one row for each call."""
+        await self._hold_write()
+        return self._formulas is not None
+
+    async def _hold_write(self) -> Sequence[CallValues]:
+        """Do the same, and return the columns of RETURNING."""
         (frame, batch, order), write = self._calls, self._write
         assert write is not None, "it writes"
-        columns = self._parameters if self._formulas is None else await self._values()
+        columns = list(self._parameters) if self._formulas is None else await self._values()
+        for numbered in write.numbered_early:
+            columns[numbered.position] = await batch.serial_values(order, numbered, write.table, frame)
         batch.hold_write(
             HeldWrite(write, batch.context_of(frame), self._statement, self._untyped, order, columns), self._query.effects.reads
         )
-        return self._formulas is not None
+        return () if self._returned is None else await self._evaluate(self._returned, dict(zip(write.names, columns)))
 
 
 async def set_statement(calls: Calls, statement: NestedStatement, parameters: Sequence[CallValues]) -> SetStatement:

@@ -1,6 +1,7 @@
 """The writes of a batch of calls.  They wait until its trial has ended, and are then made table by table, in the order of the calls.
 
     INSERT of one row, by any statements        the trial computes the values ─▶ one INSERT of all rows, by columns if they are many
+        with RETURNING                          the trial computes the result too, and takes the numbers of serial columns for it
     any other write                             its runs follow each other in one statement, as those of executemany do;
                                                 of equal runs of an idempotent UPDATE only the last is made
 
@@ -21,11 +22,11 @@ import pyarrow as pa
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.nested import NestedStatement
-from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.bind.writes.bound_write import SequenceDefault, write_of
 from dsdb.sql.bind.writes.trigger_fields import changed_by_triggers
 from dsdb.sql.bind.writes.triggers import may_only_compute
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.call_values import CallValues, Places, merged_values
@@ -45,6 +46,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.table.column_changes import table_batch
+from dsdb.storage.datum import Kind
 
 
 def _only_row(source: Relational) -> Mapping[str, Scalar] | None:
@@ -81,8 +83,6 @@ class WaitingWrite:
             raise OutOfStepError("writes in a WITH clause")
         self._modify, self._write = modify, (write := write_of(modify))
         members = (write.table,) if write.partitions is None else write.partitions.tree.members
-        if write.is_returning:
-            raise OutOfStepError("uses the result of a write")
         if not may_only_compute(write.triggers) or write.table_rules or write.table.is_view or any(each.triggers for each in members[1:]):
             raise OutOfStepError(f'writes to "{write.table.name}", which has rules, or other triggers than BEFORE each row')
         actions = [*write.actions, *filter(None, [write.conflict and write.conflict.update])]
@@ -99,13 +99,37 @@ class WaitingWrite:
         is_plain = write.partitions is None and write.triggers is None
         self.is_idempotent = write.command == UPDATE and is_plain and _is_idempotent(query, modify, changed)
         """Whether a run changes nothing that a later run with equal parameters does not set again."""
-        self.table = write.table
+        self.table, self.triggers = write.table, write.triggers
         self.adds_keys = any(each.command == INSERT for each in actions)
-        self.parent_ids: Set[int] = {key.parent_id for each in members for key in each.foreign_keys}
-        """Of the tables in which its foreign keys look for rows."""
+        self.foreign_keys = [(each, key) for each in members for key in each.foreign_keys]
+        """Each with its table, which may be a partition."""
         self.sequence_ids: Set[int] = {each.sequence.sequence_id for action in actions for each in action.numbered}
         self.values = None if write.is_ordered or write.triggers else self._values_of_row()
         """Of an INSERT of one row: a scalar for each column.  Serial columns get their numbers later."""
+        self.check_count = sum([len(each.new_checks) for each in write.actions])
+        """The number of its policies for new rows.  RETURNING may add those of SELECT."""
+        self.names = write.names
+        self.returned = query.tree.values[: len(query.columns)] if write.is_returning else None
+        """The scalars of RETURNING, over the columns with `names`."""
+        self.numbered_early = () if self.returned is None else self._numbered_for(self.returned)
+        """The serial columns that get their numbers in the trial."""
+
+    def _numbered_for(self, returned: Sequence[Scalar]) -> Sequence[SequenceDefault]:
+        """Check that a trial can compute RETURNING, and return the serial columns that it must fill for that."""
+        write, used = self._write, column_names(returned)
+        if self.values is None:
+            raise OutOfStepError("has RETURNING, and is no plain INSERT of one row")
+        known = [name for name, column in zip(write.names, write.table.columns) if column.generated is None and not column.hidden]
+        if write.returns_versions or has_query(*returned) or not used.issubset(known):
+            raise OutOfStepError("returns a generated column, a system column, OLD, NEW or a sub-query")
+        numbered = [each for each in write.actions[0].numbered if write.names[each.position] in known]
+        # lastval() must know the last of them, so all take their numbers together.
+        return numbered if any(write.names[each.position] in used for each in numbered) else ()
+
+    def is_known(self, position: int) -> bool:
+        """Tell whether the trial has the value that a column will get."""
+        is_late = any(each.position == position and each not in self.numbered_early for each in self._write.actions[0].numbered)
+        return self.values is not None and self.table.columns[position].generated is None and not is_late
 
     def _values_of_row(self) -> Sequence[Scalar] | None:
         source, write = self._modify.source, self._write
@@ -121,7 +145,7 @@ class WaitingWrite:
     @cached_property
     def _steps(self) -> tuple[CompiledWrite, WriteSteps]:
         compiled = CompiledWrite(self._write, self._modify.values, compile_operator)
-        return compiled, compiled.steps_after_values(self._write.actions[0])
+        return compiled, compiled.steps_after_values(self._write.actions[0], [each.position for each in self.numbered_early])
 
     async def insert(self, columns: Sequence[CallValues], execution: Execution) -> None:
         """Run an INSERT of one row for many rows, given their `values`.  Raises SqlErrors."""
@@ -174,7 +198,27 @@ class HeldWrite(NamedTuple):
         if own.values is None or others.values is None:
             return own.values is None and others.values is None
         users = [[each.owner_id for each in held.context.owners if each.is_security_definer][-1:] for held in (self, other)]
-        return (own.table.table_id, own.sequence_ids, users[0]) == (others.table.table_id, others.sequence_ids, users[1])
+        are_checked_alike = own.check_count == others.check_count and users[0] == users[1]
+        return are_checked_alike and (own.table.table_id, own.sequence_ids) == (others.table.table_id, others.sequence_ids)
+
+    def _key_columns(self, column_ids: Sequence[int]) -> list[CallValues] | None:
+        """Return some columns of its rows; None if the trial does not know their values."""
+        all_ids = [column.column_id for column in self.write.table.columns]
+        positions = list(map(all_ids.index, column_ids))
+        return [self.columns[at] for at in positions] if all(map(self.write.is_known, positions)) else None
+
+    def refers_only_to(self, earlier: "HeldWrite", key: ForeignKeyDescriptor) -> bool:
+        """Tell whether a foreign key of each row is NULL, or has the key that the same call has inserted by an earlier write."""
+        if earlier.write.table.table_id != key.parent_id:
+            return False
+        own, referred = self._key_columns(key.columns), earlier._key_columns(key.parent_columns)
+        if own is None or referred is None:
+            return False
+        if any(one.type != other.type and not (one.type.kind is other.type.kind is Kind.INT) for one, other in zip(own, referred)):
+            return False
+        inserted = dict(zip(earlier.order.tolist(), zip(*[each.items() for each in referred])))
+        rows = zip(self.order.tolist(), zip(*[each.items() for each in own]))
+        return all(None in row or inserted.get(place) == row for place, row in rows)
 
 
 async def make_writes(writes: Sequence[HeldWrite]) -> None:

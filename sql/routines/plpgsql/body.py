@@ -15,7 +15,7 @@ from dsdb.sql.bind.scalars.routines.polymorphism import example_of, is_polymorph
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.condition_names import condition_error
-from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError, is_catchable
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators.call_batches import Returned
 from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.parse.plpgsql.statements import parse_program
@@ -24,6 +24,7 @@ from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql.activation import RETURN, Activation, SetRows
 from dsdb.sql.routines.plpgsql.code import Piece
 from dsdb.sql.routines.plpgsql.declarations import is_supported
+from dsdb.sql.routines.plpgsql.dry_run import DryRun
 from dsdb.sql.routines.plpgsql.queries import in_time
 from dsdb.sql.routines.plpgsql.returns import has_implicit_result, outputs_for_set, outputs_of
 from dsdb.sql.routines.plpgsql.scopes import Level, Scope, Unit
@@ -217,20 +218,14 @@ class PlpgsqlBody:
         unit, nesting = compiled.unit, frame.nesting
         if (event is None) == (self._call.result == TRIGGER) or RECORD in [each.type for each in arguments]:
             raise OutOfStepError(f"{compiled.name} gets a record, or is no trigger here")
-        run = SetRun(frame, compiled.name, unit.types.copy(), batch, order)
+        run = (DryRun if batch.is_dry else SetRun)(frame, compiled.name, unit.types.copy(), batch, order)
         for slot, values in zip(compiled.input_slots if event is None else (_NEW_SLOT, _OLD_SLOT), arguments):
             run.types[slot], run.values[slot] = values.type, values
         for slot, read in compiled.of_trigger:
             run.values[slot] = CallValues.same(run.types[slot], event and read(event), len(order))
         run.caller, nesting.innermost = nesting.innermost, run
         try:
-            await compiled.piece.step.for_set(run)
-        except OutOfStepError as error:
-            raise OutOfStepError(f"{compiled.name}{run.place} {str(error) or 'does more than to read'}") from None
-        except SqlError as error:
-            if not is_catchable(error):
-                raise
-            raise OutOfStepError(f"{compiled.name}{run.place} raises an error for some calls: {error.sqlstate}") from None
+            await run.run_body(compiled.piece.step.for_set)
         finally:
             nesting.innermost = run.caller
         if has_implicit_result(unit):

@@ -12,7 +12,7 @@ from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, Compile
 from dsdb.sql.routines.plpgsql.code import Step, awaiting
 from dsdb.sql.routines.plpgsql.queries import DynamicQuery, Query, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Scope
-from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun
+from dsdb.sql.routines.plpgsql.set_run import UNKNOWN_COUNT, SetForm, SetRun
 from dsdb.sql.routines.plpgsql.variables import Target, check_assignable, nulls_of, reference_target, row_target
 from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Result
@@ -44,24 +44,27 @@ def compile_command(statement: syntax.Command, scope: Scope) -> Step:
             run.values[FOUND_SLOT] = run.row_count > 0
 
     async def for_set(run: SetRun) -> None:
-        if (planned := await run.statement(query)).is_write:
+        planned = await run.statement(query)
+        if is_static and planned.has_rows:
+            raise OutOfStepError("has no destination for its rows")
+        if planned.is_write:
             is_found = await planned.write()
+            run.row_counts[run.active] = 1 if is_found else UNKNOWN_COUNT
             if is_static and is_found:
                 run.store(FOUND_SLOT, CallValues.same(BOOL, True, len(run.active)))
             elif is_static:
                 run.forget(FOUND_SLOT)
-        elif is_static:
-            raise OutOfStepError("has no destination for its rows")
         else:
-            await planned.rows(ALL)
+            run.row_counts[run.active] = list(map(len, await planned.rows(ALL)))
         run.sql = None
 
     return awaiting(command).with_set_form(for_set)
 
 
 async def _rows_for_set(run: SetRun, query: Query, wanted: int) -> tuple[SqlType, list[Sequence[Row]]]:
-    """Do what `SetRun.rows` does, and set FOUND."""
+    """Do what `SetRun.rows` does, and set FOUND and ROW_COUNT."""
     type_, found = await run.rows(query, wanted)
+    run.row_counts[run.active] = [min(len(rows), wanted) for rows in found]
     run.store(FOUND_SLOT, CallValues.of_shared_items(BOOL, list(map(bool, found))))
     return type_, found
 
@@ -72,6 +75,8 @@ def _into_for_set(query: Query | DynamicQuery, into: syntax.Into, scope: Scope) 
     async def for_set(run: SetRun) -> None:
         is_checked = into.is_strict or has_extra_check(run.frame.execution.session.settings, "too_many_rows")
         type_, found = await (_rows_for_set(run, query, 2 if is_checked else 1) if isinstance(query, Query) else run.rows(query, ALL))
+        if isinstance(query, DynamicQuery):
+            run.row_counts[run.active] = list(map(len, found))
         if is_checked and set(map(len, found)) != {1}:
             raise OutOfStepError("finds another number of rows than it needs")
         nulls = nulls_of(type_)

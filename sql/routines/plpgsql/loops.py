@@ -27,7 +27,7 @@ from dsdb.sql.routines.plpgsql.cursors import bound_opener, cursor_variable, fet
 from dsdb.sql.routines.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import Level, Reference, Scope
 from dsdb.sql.routines.plpgsql.set_loops import SetLoop
-from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun
+from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun, do_nothing
 from dsdb.sql.routines.plpgsql.variables import Target, is_row_target, nulls_of, read, row_target, scalar_target, variable_target
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD, SqlType
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array
@@ -203,8 +203,10 @@ def _jump_when(condition: Expression, jump: Jump, *, is_true: bool = True) -> St
         with writer.source.block(f"if {'' if is_true else 'not '}{writer.value(condition, BOOL)}"):
             writer.jump(jump)
 
+    paths = (jumping(jump).for_set, do_nothing) if is_true else (do_nothing, jumping(jump).for_set)
+
     async def for_set(run: SetRun) -> None:
-        run.jump_if((await run.converted(await run.value(condition), BOOL)).truths() == is_true, jump)
+        await run.branch(await run.condition(condition), *paths)
 
     return Step(write, 1, for_set)
 

@@ -6,12 +6,13 @@ from contextlib import aclosing
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.condition_names import RaisedError, codes_of, condition_error, is_sqlstate
 from dsdb.sql.errors import NullNotAllowedError, SqlError, SqlSyntaxError
+from dsdb.sql.execute.operators.call_values import CallValues
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.routines.plpgsql.activation import Activation, CompiledStatement
+from dsdb.sql.routines.plpgsql.activation import Activation
 from dsdb.sql.routines.plpgsql.code import Step, awaiting
 from dsdb.sql.routines.plpgsql.queries import Expression
 from dsdb.sql.routines.plpgsql.scopes import Scope
-from dsdb.sql.routines.plpgsql.set_run import SetRun
+from dsdb.sql.routines.plpgsql.set_run import UNKNOWN_COUNT, SetRun, do_nothing
 from dsdb.sql.routines.plpgsql.variables import scalar_target
 from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.session.state.result import Notice
@@ -60,7 +61,8 @@ def compile_raise(statement: syntax.Raise, scope: Scope) -> Step:
             raise OutOfStepError("raises an error")
         columns, notices = [await run.value(each) for each in expressions], list[Notice]()
         is_shown = run.frame.execution.session.shows(statement.level.upper())
-        for row in (list(zip(*[each.items() for each in columns])) or [()] * len(run.active)) if is_shown or statement.options else ():
+        is_spelled = (is_shown or statement.options) and not run.batch.is_dry
+        for row in (list(zip(*[each.items() for each in columns])) or [()] * len(run.active)) if is_spelled else ():
             texts = (None if value is None else await run.text_of(each.type, value) for each, value in zip(columns, row))
             notices.append(_notice_of(statement, await _raised(statement, texts), run))
             await run.frame.pause()
@@ -111,14 +113,17 @@ def compile_assert(statement: syntax.Assert, scope: Scope) -> Step:
             text = None if message is None else await message.text_value(run)
             raise condition_error("assert_failure", "assertion failed" if text is None else text)
 
+    async def fail(run: SetRun) -> None:
+        raise OutOfStepError("fails")
+
     async def for_set(run: SetRun) -> None:
-        if run.setting("check_asserts") == "on" and not (await run.converted(await run.value(condition), BOOL)).truths().all():
-            raise OutOfStepError("fails")
+        if run.setting("check_asserts") == "on":
+            await run.branch(await run.condition(condition), do_nothing, fail)
 
     return awaiting(check).with_set_form(for_set)
 
 
-def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> CompiledStatement:
+def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> Step:
     """Compile GET DIAGNOSTICS."""
     items = [(scalar_target(name, scope), item) for name, item in statement.items]
     routine_id = scope.unit.call.routine.routine_id
@@ -137,4 +142,14 @@ def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> Compiled
             else:
                 await assign(run, TEXT, _OF_ERRORS[item](error) or "")
 
-    return diagnostics
+    targets = [scope.reference(name) for name, _ in statement.items]
+
+    async def for_set(run: SetRun) -> None:
+        counts = run.row_counts[run.active].tolist()
+        if UNKNOWN_COUNT in counts:
+            raise OutOfStepError("reads ROW_COUNT of a write that is no plain INSERT of one row")
+        for target in targets:
+            await run.assign(target, CallValues.of_items(BIGINT, counts))
+
+    only_counts = not statement.is_stacked and all(item == "row_count" for _, item in items)
+    return awaiting(diagnostics).with_set_form(for_set) if only_counts else awaiting(diagnostics)

@@ -9,10 +9,11 @@ from typing import Any, NamedTuple, TypeAlias
 import numpy as np
 
 from dsdb.sql.execute.operators.call_values import CallValues
+from dsdb.sql.routines.batches.batch import unknown_values
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Jump
 from dsdb.sql.routines.plpgsql.queries import DynamicQuery, Expression, Query
 from dsdb.sql.routines.plpgsql.scopes import Reference
-from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun
+from dsdb.sql.routines.plpgsql.set_run import SetForm, SetRun, do_nothing
 from dsdb.sql.routines.plpgsql.variables import nulls_of
 from dsdb.sql.session.state.attempt import OutOfStepError
 from dsdb.sql.types.sql_type import BOOL, INT, SqlType
@@ -34,6 +35,9 @@ class SetLoop(NamedTuple):
         """LOOP, or WHILE, whose body begins with its test."""
 
         async def for_set(run: SetRun) -> None:
+            if run.batch.is_dry:
+                await self._dry_turn(run, do_nothing)
+                return
             for _ in range(OPEN_TURNS_MAX):
                 await self._turn(run)
                 if not len(run.active):
@@ -52,7 +56,9 @@ class SetLoop(NamedTuple):
             return range(first, last - 1, -step) if is_reverse else range(first, last + 1, step)
 
         async def for_set(run: SetRun) -> None:
-            of_calls = list(zip(*[(await run.converted(await run.value(each), INT)).items() for each in bounds]))
+            columns = [await run.converted(await run.value(each), INT) for each in bounds]
+            is_unknown = run.batch.is_dry and not all(each.is_same for each in columns)
+            of_calls = [(1, 1)] if is_unknown else list(zip(*[each.items() for each in columns]))
             ranges = {own: numbers(*own) for own in dict.fromkeys(of_calls)}
             await self._over_items(run, INT, [ranges[own] for own in of_calls], lambda values: run.assign(target, values))
 
@@ -77,9 +83,10 @@ class SetLoop(NamedTuple):
 
         async def for_set(run: SetRun) -> None:
             arrays = await run.value(array)
-            if arrays.type.element is None or None in arrays.items() or run.read(target).type.is_array:
+            items = [()] if run.batch.is_dry and not arrays.is_same else arrays.items()
+            if arrays.type.element is None or None in items or run.read(target).type.is_array:
                 raise OutOfStepError("has no array, or a wrong variable")
-            await self._over_items(run, arrays.type.element, arrays.items(), lambda values: run.assign(target, values))
+            await self._over_items(run, arrays.type.element, items, lambda values: run.assign(target, values))
 
         return for_set
 
@@ -88,6 +95,10 @@ class SetLoop(NamedTuple):
         calls, lengths = run.active, np.array(list(map(len, items)))
         if lengths.max() > run.batch.turns_left:
             raise OutOfStepError("has too many turns")
+        if run.batch.is_dry:
+            await self._dry_turn(run, lambda _: assign(unknown_values(type_)))
+            run.store(FOUND_SLOT, unknown_values(BOOL))
+            return
         for number in range(lengths.max()):
             run.jump_if(lengths[np.searchsorted(calls, run.active)] == number, self.end)
             if not len(run.active):
@@ -99,6 +110,16 @@ class SetLoop(NamedTuple):
         run.store(FOUND_SLOT, CallValues.of_items(BOOL, (lengths > 0).tolist()))
         run.active = done
         run.rejoin(run.jumped.pop(self.end, ()))
+
+    async def _dry_turn(self, run: SetRun, begin: SetForm) -> None:
+        """Take the call of a dry batch through one turn, and also past the loop."""
+
+        async def turn(run: SetRun) -> None:
+            await begin(run)
+            await self.body(run)
+
+        await run.branch(unknown_values(BOOL), turn, do_nothing)
+        run.rejoin([*run.jumped.pop(self.next_turn, ()), *run.jumped.pop(self.end, ())])
 
     async def _turn(self, run: SetRun) -> None:
         run.batch.count_turn()

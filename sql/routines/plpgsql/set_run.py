@@ -18,6 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from dsdb.sql.bind.statements.nested import assignment_to
+from dsdb.sql.errors import SqlError, is_catchable
 from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.routines.batches.batch import Batch
 from dsdb.sql.routines.batches.statements import Calls, SetStatement, set_statement
@@ -32,6 +33,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
 
 NO_CALLS: Places = np.zeros(0, np.intp)
+UNKNOWN_COUNT = -1
 
 
 class SetRun(Activation):
@@ -45,6 +47,8 @@ class SetRun(Activation):
         self.jumped = defaultdict[Jump, list[Places]](list)
         """The calls that wait for the end of a block, a loop or a turn."""
         self.returned: list[tuple[Places, Sequence[CallValues]]] = []
+        self.row_counts = np.zeros(len(order), np.int64)
+        """ROW_COUNT of each call; UNKNOWN_COUNT after a write that is not made yet."""
         self._known: dict[int, Places] = {}
         """For a variable that not all calls may read, by its slot: those that may."""
         self._counted = defaultdict[int, int](int)
@@ -54,6 +58,30 @@ class SetRun(Activation):
     def calls(self) -> Calls:
         """The active calls."""
         return Calls(self.frame, self.batch, self._order[self.active])
+
+    async def run_body(self, body: "SetForm") -> None:
+        """Run all statements.  A catchable error becomes an OutOfStepError, which names its place."""
+        try:
+            await body(self)
+        except (OutOfStepError, SqlError) as error:
+            if isinstance(error, SqlError) and not is_catchable(error):
+                raise
+            raise OutOfStepError(self.obstacle(error)) from None
+
+    def obstacle(self, error: OutOfStepError | SqlError) -> str:
+        """Describe an error of the present statement."""
+        what = f"raises an error for some calls: {error.sqlstate}" if isinstance(error, SqlError) else str(error)
+        return f"{self.name}{self.place} {what or 'does more than to read'}"
+
+    async def branch(self, holds: CallValues, chosen: "SetForm", otherwise: "SetForm") -> None:
+        """Run some statements for the active calls whose condition is true, and others for the rest."""
+        truths, calls, done = holds.truths(), self.active, list[Places]()
+        for step, own in ((chosen, truths), (otherwise, ~truths)):
+            self.active = calls[own]
+            if len(self.active):
+                await step(self)
+            done.append(self.active)
+        self.rejoin(done[:1])
 
     def jump(self, jump: Jump) -> None:
         """Let the active calls wait for the end of a block."""
@@ -173,10 +201,14 @@ class SetRun(Activation):
 
     async def rows(self, query: Query | DynamicQuery, wanted: int) -> tuple[SqlType, list[Sequence[Row]]]:
         """Run a query.  Return the type of its rows, and those of each call: all, or at least as many as are wanted."""
-        if (planned := await self.statement(query)).is_write:
-            raise OutOfStepError("uses the result of a write")
+        if not (planned := await self.statement(query)).has_rows:
+            raise OutOfStepError("needs rows from a write without RETURNING")
         found, self.sql = await planned.rows(wanted), None
         return row_type_of_result(Result("", planned.columns)), found
+
+    async def condition(self, expression: Expression) -> CallValues:
+        """Evaluate an expression as a boolean."""
+        return await self.converted(await self.value(expression), BOOL)
 
     async def value(self, expression: Expression) -> CallValues:
         """Evaluate an expression."""
@@ -200,6 +232,10 @@ class SetRun(Activation):
 
 SetForm: TypeAlias = Callable[[SetRun], Awaitable[object]]
 """Runs a statement for the active calls, of which there is at least one."""
+
+
+async def do_nothing(run: SetRun) -> None:
+    """Stand for an empty branch."""
 
 
 async def no_set_form(run: SetRun) -> None:

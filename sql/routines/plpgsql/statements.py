@@ -11,7 +11,7 @@ from typing import assert_never
 
 from dsdb.sql.condition_names import codes_of, condition_error
 from dsdb.sql.errors import SqlError, is_catchable
-from dsdb.sql.execute.operators.call_values import CallValues, Places
+from dsdb.sql.execute.operators.call_values import CallValues
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.batches.statements import CommonError
 from dsdb.sql.routines.plpgsql import commands, cursors, loops, messages, returns
@@ -183,13 +183,7 @@ def _branching(otherwise: Step, branch: tuple[Expression, Step]) -> Step:
             otherwise.write(writer)
 
     async def for_set(run: SetRun) -> None:
-        holds, calls, done = (await run.converted(await run.value(branch[0]), BOOL)).truths(), run.active, list[Places]()
-        for step, chosen in ((branch[1], holds), (otherwise, ~holds)):
-            run.active = calls[chosen]
-            if len(run.active):
-                await step.for_set(run)
-            done.append(run.active)
-        run.rejoin(done[:1])
+        await run.branch(await run.condition(branch[0]), branch[1].for_set, otherwise.for_set)
 
     return Step(write, 1 + branch[1].size + otherwise.size, for_set)
 

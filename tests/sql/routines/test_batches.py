@@ -3,11 +3,13 @@
 `tests.differential.batched_routines` compares generated routines.
 """
 
+import json
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
+from xml.etree import ElementTree
 
 import pytest
 
@@ -51,6 +53,10 @@ def add_trigger(db: Connection, when: str, body: str, name: str = "f") -> None:
 
 def routine_lines(db: Connection, statement: str) -> list[str]:
     return [line for (line,) in db.execute(f"EXPLAIN ANALYZE {statement}").fetchall() if line.startswith("Routine ")]
+
+
+def forecast_lines(db: Connection, statement: str) -> list[str]:
+    return [line for (line,) in db.execute(f"EXPLAIN {statement}").fetchall() if line.startswith("Routine ")]
 
 
 def one(db: Connection, query: str) -> tuple:
@@ -213,6 +219,128 @@ def test_explain_says_why_calls_ran_alone(db: Connection, when: str, body: str, 
     [line] = routine_lines(db, f"{UPDATE} WHERE id <= 20")
     assert line.startswith("Routine f: one call at a time, because f() line 1 at ")
     assert line.endswith(reason)
+
+
+AUDIT = "INSERT INTO log (id) VALUES (NEW.id) RETURNING number INTO STRICT n"
+DETAILS = "CREATE TABLE details (id serial, number int REFERENCES log, note text)"
+
+
+def test_an_insert_with_returning_runs_for_a_batch(db: Connection) -> None:
+    db.execute(DETAILS)
+    detail = "INSERT INTO details (number, note) VALUES (n, concat(NEW.id, FOUND, counted))"
+    add_trigger(db, "AFTER UPDATE", f"DECLARE n int; counted int; BEGIN {AUDIT}; GET DIAGNOSTICS counted = ROW_COUNT; {detail}; END")
+    assert forecast_lines(db, UPDATE) == ["Routine f: can run in batches"]
+    assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
+    matching = "SELECT count(*) FROM log l JOIN details d USING (number) WHERE number = l.id AND number = d.id AND note = l.id || 't1'"
+    assert one(db, matching) == (ROWS,)
+    assert one(db, "SELECT nextval('log_number_seq')") == (ROWS + 1,)
+
+
+def test_a_foreign_key_does_not_find_the_row_of_a_later_call(db: Connection) -> None:
+    db.execute(DETAILS)
+    add_trigger(db, "AFTER UPDATE", f"DECLARE n int; BEGIN {AUDIT}; INSERT INTO details (number) VALUES (greatest(n, 2)); END")
+    with pytest.raises(dsdb.DatabaseError) as raised:
+        db.execute(UPDATE)
+    assert raised.value.sqlstate == "23503"
+
+
+def test_returning_obeys_the_policies_of_select_after_an_insert_without_it(db: Connection) -> None:
+    (schema,) = one(db, "SHOW search_path")
+    db.execute("CREATE TABLE notes (id int); ALTER TABLE notes ENABLE ROW LEVEL SECURITY")
+    db.execute("CREATE POLICY adds ON notes FOR INSERT WITH CHECK (true); CREATE POLICY sees ON notes FOR SELECT USING (id < 9)")
+    add_trigger(db, "AFTER UPDATE", "INSERT INTO notes VALUES (1); INSERT INTO notes VALUES (NEW.id) RETURNING id INTO NEW.qty")
+    db.execute(f"CREATE ROLE {schema}_writer; GRANT USAGE ON SCHEMA {schema} TO PUBLIC; GRANT ALL ON t, notes TO PUBLIC")
+    db.execute(f"SET ROLE {schema}_writer")
+    try:
+        with pytest.raises(dsdb.DatabaseError, match="row-level security"):
+            db.execute(UPDATE)
+    finally:
+        db.execute(f"RESET ROLE; DROP ROLE {schema}_writer")
+
+
+def test_a_function_returns_the_numbers_of_its_rows(db: Connection) -> None:
+    db.execute("CREATE FUNCTION note(int) RETURNS int LANGUAGE sql AS 'INSERT INTO log (id) VALUES ($1) RETURNING number'")
+    db.execute("BEGIN READ ONLY")
+    with pytest.raises(dsdb.DatabaseError, match="read-only"):
+        db.execute("SELECT note(id) FROM t")
+    db.execute("ROLLBACK")
+    assert db.execute("SELECT id, note(id) FROM t").fetchall() == [(at, at) for at in range(1, ROWS + 1)]
+    assert routine_lines(db, "SELECT note(id) FROM t") == [f"Routine note: {ROWS} calls in 1 batch"]
+
+
+@pytest.mark.parametrize(
+    ("when", "body", "reason"),
+    [
+        ("AFTER", f"{LOGGING}; PERFORM pg_notify('c', NEW.id::text); RAISE NOTICE 'x' USING DETAIL = NEW.id", ""),
+        ("BEFORE", "NEW.changed := nextval('log_number_seq')", ""),
+        ("AFTER", "IF TG_OP = 'DELETE' THEN PERFORM random(), NEW.missing; END IF", ""),
+        ("AFTER", f"FOR i IN 1..NEW.kind LOOP CONTINUE WHEN i = 1; {LOGGING}; END LOOP", ""),
+        ("AFTER", "EXECUTE format('INSERT INTO log (id) VALUES ($1 + %s)', length(TG_NAME)) USING NEW.id", ""),
+        ("BEFORE", "SELECT max(qty) INTO NEW.changed FROM t", 'uses "t", which the calling statement is writing'),
+        ("BEFORE", "RAISE NOTICE 'x'", "sends a notice before it is sure that its row is reached"),
+        ("AFTER", f"{LOGGING}; PERFORM FROM log", 'reads "log", which other calls write'),
+        ("AFTER", "FOR i IN 1..200 LOOP NULL; END LOOP", "has too many turns"),
+        ("AFTER", "UPDATE totals SET n = n + 1 WHERE id = 1 RETURNING n INTO NEW.qty", "has RETURNING, and is no plain INSERT of one row"),
+    ],
+)
+def test_plain_explain_foresees_how_a_trigger_runs(db: Connection, when: str, body: str, reason: str) -> None:
+    add_trigger(db, f"{when} UPDATE OR DELETE", body)
+    [line] = forecast_lines(db, UPDATE)
+    assert one(db, "SELECT count(*), (SELECT sum(n) FROM totals), (SELECT is_called FROM log_number_seq) FROM log") == (0, 0, False)
+    if reason:
+        assert line.endswith(reason)
+        assert routine_lines(db, f"{UPDATE} WHERE id <= 20") == [line]
+    else:
+        assert line == "Routine f: can run in batches"
+        assert routine_lines(db, UPDATE) == [f"Routine f: {ROWS} calls in 1 batch"]
+
+
+@pytest.mark.parametrize(
+    ("body", "obstacle"),
+    [
+        ("IF NEW.qty < 0 THEN RAISE 'negative'; END IF", "RAISE raises an error"),
+        ("IF NEW.qty > 0 THEN RETURN NULL; END IF; PERFORM random()", "PERFORM calls random()"),
+        ("EXECUTE 'SELECT ' || NEW.id", "EXECUTE has different texts"),
+    ],
+)
+def test_plain_explain_names_obstacles_that_depend_on_the_rows(db: Connection, body: str, obstacle: str) -> None:
+    add_trigger(db, "AFTER UPDATE", body)
+    line = f"Routine f: can run in batches, unless f() line 1 at {obstacle}"
+    assert forecast_lines(db, UPDATE) == [line]
+    assert line in json.loads(one(db, f"EXPLAIN (FORMAT JSON) {UPDATE}")[0])[0]["lines"]
+    assert line in [each.text for each in ElementTree.fromstring(one(db, f"EXPLAIN (FORMAT XML) {UPDATE}")[0]).iter()]
+    assert forecast_lines(db, "DELETE FROM t") == []
+
+
+def test_plain_explain_foresees_the_triggers_of_partitions_and_of_written_tables(db: Connection) -> None:
+    db.execute("CREATE TABLE p (id int) PARTITION BY RANGE (id); CREATE TABLE p0 PARTITION OF p DEFAULT")
+    add_trigger(db, "AFTER UPDATE", "INSERT INTO log (id) VALUES (NEW.id)")
+    db.execute("CREATE TRIGGER f AFTER INSERT ON p FOR EACH ROW EXECUTE FUNCTION f()")
+    assert forecast_lines(db, "INSERT INTO p SELECT id FROM t") == ["Routine f: can run in batches"]
+    db.execute("CREATE FUNCTION g() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM FROM totals; RETURN NEW; END'")
+    db.execute("CREATE TRIGGER g BEFORE INSERT ON log FOR EACH ROW EXECUTE FUNCTION g()")
+    [line] = forecast_lines(db, UPDATE)
+    assert line == 'Routine f: one call at a time, because it writes to "log", whose trigger does more than to compute its row'
+
+
+def test_plain_explain_foresees_functions_in_queries_and_policies(db: Connection) -> None:
+    db.execute("CREATE FUNCTION note(int) RETURNS int LANGUAGE plpgsql AS 'BEGIN INSERT INTO log (id) VALUES ($1); RETURN $1; END'")
+    body = "BEGIN RETURN EXISTS (SELECT FROM totals WHERE id = $1); END"
+    db.execute(f"CREATE FUNCTION is_known(int) RETURNS bool LANGUAGE plpgsql STABLE SECURITY DEFINER AS '{body}'")
+    for query in ("SELECT note(id) FROM t", "SELECT sum(note(id)) FROM t"):
+        assert forecast_lines(db, query) == ["Routine note: can run in batches"]
+    [line] = forecast_lines(db, "SELECT id FROM t WHERE note(id) > 0 LIMIT 5")
+    assert line.endswith("writes where not each call is sure to be made")
+    (schema,) = one(db, "SHOW search_path")
+    db.execute(f"CREATE ROLE {schema}_reader; GRANT USAGE ON SCHEMA {schema} TO PUBLIC; GRANT SELECT ON t TO PUBLIC")
+    db.execute(f"ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY known ON t USING (is_known(kind)); SET ROLE {schema}_reader")
+    try:
+        assert forecast_lines(db, "SELECT * FROM t") == ["Routine is_known: can run in batches"]
+    finally:
+        db.execute(f"RESET ROLE; DROP ROLE {schema}_reader")
+    db.execute("SET batch_routines = off")
+    assert forecast_lines(db, "SELECT note(id) FROM t") == ["Routine note: one call at a time, because batch_routines is off"]
+    assert one(db, "SELECT count(*) FROM log") == (0,)
 
 
 def test_the_first_error_is_that_of_one_call_after_another(db: Connection) -> None:

@@ -295,6 +295,8 @@ QUERY PLAN
 Index Scan using t_pkey on t
   Index Cond: (id = (2 * 2))
   Filter: ((n * n) > square(touch(1)))
+Routine square: one call at a time, because it is evaluated together with a sub-query, a function with an effect, or a routine of another volatility
+Routine touch: one call at a time, because it is evaluated together with a sub-query, a function with an effect, or a routine of another volatility
 EXPLAIN
 
 EXPLAIN (COSTS OFF) SELECT * FROM above(1) a WHERE a.id = 3;
@@ -309,6 +311,8 @@ EXPLAIN (COSTS OFF) SELECT * FROM above(touch(1));
 ---
 QUERY PLAN
 Function Scan on above
+Routine above: one call at a time, because it is evaluated together with a sub-query, a function with an effect, or a routine of another volatility
+Routine touch: one call at a time, because it is evaluated together with a sub-query, a function with an effect, or a routine of another volatility
 EXPLAIN
 
 SELECT square(nextval('s')::int + 1), currval('s'), or_zero(NULL), or_zero(no_row()), pg_typeof(square(1));

@@ -429,6 +429,7 @@ Hash Join
   ->  Hash
         ->  Seq Scan on item b
               Executor: rows on the gateway, or the engine if they are many
+Routine half: one call at a time, because statement 1 of half() is no plain write, and not the last query
 EXPLAIN
 
 SELECT DISTINCT half(id), rank() OVER (ORDER BY half(id)), stddev(half(id)) OVER () > 0 AS varies FROM item ORDER BY 1;

@@ -113,6 +113,8 @@ Aggregate
   ->  Index Scan using by_digits on item
         Index Cond: (digit_sum(id) = 3)
         Filter: ((digit_sum(id) = 3) AND is_number(code))
+Routine digit_sum: can run in batches
+Routine is_number: can run in batches
 EXPLAIN
 
 SELECT count(*) FROM item a JOIN item b USING (name) WHERE digit_sum(a.id) = digit_sum(12) AND is_number(a.code);
