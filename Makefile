@@ -109,6 +109,9 @@ sim: $(STAMP) ## one seed each of Raft, the transaction protocol and whole nodes
 sim-many: $(STAMP) ## seed after seed of every simulator, for 90 minutes in all
 	$(RUN) tests.verify simulators --minutes 90 $(ARGS)
 
+explore: $(STAMP) ## each fault at each step of each long operation; ARGS may name some cases
+	$(RUN) tests.sim.explorer $(ARGS)
+
 link-sim: $(STAMP) ## break one link after another, with everything that crosses it
 	$(RUN) tests.sim.link_sim $(SEARCH)
 

@@ -58,6 +58,14 @@ def shown(kind: int, data: bytes) -> str:
     return name
 
 
+class RefusedError(AssertionError):
+    """The node has refused a log-in with an ErrorResponse."""
+
+    def __init__(self, data: bytes) -> None:
+        super().__init__(data)
+        self.data = data
+
+
 class Client:
     """The other end of a session."""
 
@@ -91,7 +99,8 @@ class Client:
         await self.stream.send_all(struct.pack(">i", len(body) + 4) + body)
         key = (0, 0)
         while (heard := await self.next()) is not None and heard[0] != ord("Z"):
-            assert heard[0] != ord("E"), heard
+            if heard[0] == ord("E"):
+                raise RefusedError(heard[1])
             if heard[0] == ord("K"):
                 key = struct.unpack(">II", heard[1])
         return key

@@ -85,6 +85,7 @@ _COMPARISONS = (
 
 _AS_15 = (
     *(Check("simulators", name, f"tests.sim.{command} {SEARCH}") for name, command in _SIMULATORS.items()),
+    Check("simulators", "explorer", f"tests.sim.explorer {SEARCH}", 2),
     Check("simulators", "model", "tests.model --jobs 1 --minutes {minutes} --first-seed {seed}"),
     Check("simulators", "blocks", f"tests.storage.columnar.search {SEARCH}", 2),
     Check("mutants", "mutants", "tests.sim.mutants {part}", 0.3, _mutants),
