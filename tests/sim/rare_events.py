@@ -400,11 +400,11 @@ class Hooks:
 
         def run(original: Any) -> Any:
             async def wrapped(change: Any) -> None:
-                self._count("schema change taken over", not change._is_own)
+                self._count("schema change taken over", not change.has_client)
                 try:
                     await original(change)
                 finally:
-                    self._count("schema change undone", change._failure is not None)
+                    self._count("schema change undone", change.state.error is not None)
 
             return wrapped
 

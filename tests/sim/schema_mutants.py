@@ -16,7 +16,7 @@ from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.leases import CatalogLeases
-from dsdb.sql.ddl.tables.online import online_change
+from dsdb.sql.ddl.tables.online import job_versions
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.session.context import catalog_moves
 from dsdb.sql.table import table_rows, writer
@@ -30,7 +30,7 @@ async def _nothing(*_: Any, **options: Any) -> None:
 
 def _skip_versions(patch: pytest.MonkeyPatch, is_skipped: Callable[[TableDescriptor, TableDescriptor], bool]) -> None:
     """Publish the version after each skipped one, after the work of both.  is_skipped: is given a version and the next one."""
-    next_step = online_change.next_step
+    next_step = job_versions.next_step
 
     def longer(current: TableDescriptor, target: TableDescriptor) -> Any:
         step = next_step(current, target)
@@ -41,9 +41,9 @@ def _skip_versions(patch: pytest.MonkeyPatch, is_skipped: Callable[[TableDescrip
             step = msgspec.structs.replace(after, work=(*step.work, *after.work), table=table)
         return step
 
-    patch.setattr(online_change, "next_step", longer)
+    patch.setattr(job_versions, "next_step", longer)
     # Otherwise a barrier would keep the two versions apart.
-    patch.setattr(online_change, "can_coexist", lambda old, new: True)
+    patch.setattr(job_versions, "can_coexist", lambda old, new: True)
 
 
 # ---- States ----

@@ -32,7 +32,8 @@ from dsdb.sql.ddl.core.locks import add_to_draft, check_locked, commit_change
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
 from dsdb.sql.ddl.core.plan import BusyTableError, deadline_of, draft_editor, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
-from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change, begin_statement_job, is_cancelled
+from dsdb.sql.ddl.tables.online.job_versions import begin_change, begin_statement_job
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange, is_cancelled
 from dsdb.sql.ddl.tables.online.statement_job import statement_of
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.row_types import follow_table_change, is_row_type_used

@@ -17,8 +17,9 @@ from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
 from dsdb.sql.ddl.core.locks import JobLocks
 from dsdb.sql.ddl.tables import rewrite
-from dsdb.sql.ddl.tables.online import online_change
-from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change
+from dsdb.sql.ddl.tables.online import job_versions, online_change
+from dsdb.sql.ddl.tables.online.job_versions import begin_change
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.ddl.tables.online.statement_job import StatementJob
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
@@ -116,7 +117,7 @@ def test_a_statement_fails_if_another_node_has_begun_to_undo_its_change(meanwhil
 
     async def scenario(one: Client, two: Client) -> None:
         async def after_the_other_node(change: OnlineChange, *arguments: Any) -> None:
-            if not change._is_own:
+            if not change.has_client:
                 await do_all(change, *arguments)
                 return
             with other_node:
@@ -125,7 +126,7 @@ def test_a_statement_fails_if_another_node_has_begun_to_undo_its_change(meanwhil
 
         async def stop_when_reverting(change: OnlineChange) -> Any:
             position = await advance(change)
-            if not change._is_own and position.table.pending[0].is_reverting:
+            if not change.has_client and position.table.pending[0].is_reverting:
                 other_node.cancel()
                 await trio.lowlevel.checkpoint()
             return position
@@ -216,6 +217,25 @@ def test_a_rewrite_is_listed_and_can_be_cancelled(monkeypatch: pytest.MonkeyPatc
     run(scenario)
 
 
+def test_a_cancel_that_comes_during_the_last_commit_does_not_fail_the_statement(monkeypatch: pytest.MonkeyPatch) -> None:
+    edit = OnlineChange._edit
+
+    async def scenario(one: Client, two: Client) -> None:
+        async def edit_and_cancel(change: OnlineChange, editor: CatalogEditor) -> Any:
+            move = await edit(change, editor)
+            if not move.table.pending:
+                monkeypatch.setattr(OnlineChange, "_edit", edit)
+                change._on_heartbeat(_replace(await job_of(two), is_cancelled=True))
+            return move
+
+        monkeypatch.setattr(OnlineChange, "_edit", edit_and_cancel)
+        await one.run("CREATE INDEX CONCURRENTLY new ON t (b)")
+        assert OnlineChange._edit is edit
+        assert "new" in [index.name for index in (await table_of(two)).indexes]
+
+    run(scenario)
+
+
 def test_a_rewrite_goes_on_after_truncate() -> None:
     async def scenario(one: Client, two: Client) -> None:
         await abandon(REWRITE, one, two)
@@ -235,7 +255,7 @@ def test_a_table_is_dropped_during_its_job_by_a_session_with_a_temporary_table()
     run(scenario)
 
 
-@pytest.mark.parametrize("broken", [(TableWork, "do"), (online_change, "can_coexist")], ids=["in work", "between versions"])
+@pytest.mark.parametrize("broken", [(TableWork, "do"), (job_versions, "can_coexist")], ids=["in work", "between versions"])
 def test_a_job_that_meets_a_bug_is_undone(broken: tuple[Any, str], monkeypatch: pytest.MonkeyPatch) -> None:
     working = getattr(*broken)
 

@@ -1,15 +1,15 @@
 """The job that takes a table through the steps of a schema change while statements use it.
 
-    begin_change      first version, with a PendingChange in the descriptor, and the job's row
-    OnlineChange.run  next step: its work ▸ publish its version ▸ … ▸ last version, without PendingChange, and the job's result
-                          └─ an error, CANCEL JOB, a cancelled statement ─▶ the same, back to the first version
+    read the descriptor ▸ publish the next version whose work is done ▸ do the work that follows ▸ … ▸ the descriptor has no change left
+
+This is the shell around two pure cores: it turns what happens into events for `job_states.step`, and makes the moves that
+`job_versions.next_move` chooses.
 
 Invariants:
 - The catalogue says how far the change has come.  So any node can continue it, and two that do so at the same time do no harm.
-- If any node undoes a change, its statement fails.  If the job's row is gone, the table's descriptor tells how the change has ended.
-- A node whose job was adopted undoes it only for its client.  Its own errors may come from the work of the other node.
 - A transient failure, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
   undone whole.  Once no work is left, it cannot be cancelled any more.
+- The job's row changes its state only together with the descriptor, except after DROP and TRUNCATE, which end a change themselves.
 - In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`core.locks`).
 - While the node lives, the job's row gets a heartbeat every BEAT_S, from its commit on.
   `dsdb.jobs.schema_changes` takes over silent jobs.
@@ -28,16 +28,49 @@ import trio
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
-from dsdb.sql.catalog.descriptors import JobStatement, PendingChange, TableDescriptor
+from dsdb.sql.catalog.descriptors import PendingChange, TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim, Fields
-from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
-from dsdb.sql.catalog.key_types import check_key_types
+from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, JobState, SchemaJob, encode_job, put_job, schema_job
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
-from dsdb.sql.catalog.transition import Step, Work, WorkKind, decode_target, encode_target, has_arrived, has_work, next_step
+from dsdb.sql.catalog.transition import Work, WorkKind, decode_target
 from dsdb.sql.ddl.core.locks import JobLocks
 from dsdb.sql.ddl.tables.online.chunks import ChangeGoneError, OnlineChunks
+from dsdb.sql.ddl.tables.online.job_states import (
+    FINAL,
+    WAITING,
+    WANTING_UNDO,
+    WORKING,
+    Adopted,
+    CancelAsked,
+    Ended,
+    Event,
+    Interrupted,
+    Phase,
+    PublishFailed,
+    State,
+    TimedOut,
+    TooLate,
+    UndoSeen,
+    WorkDone,
+    WorkFailed,
+    WorkOutdated,
+    error_of,
+    reason_of,
+    row_of,
+    step,
+)
+from dsdb.sql.ddl.tables.online.job_versions import (
+    DoWork,
+    Move,
+    Publish,
+    RaiseBarrier,
+    can_undo,
+    fails_writers,
+    next_move,
+    pending_of,
+    step_of,
+)
 from dsdb.sql.ddl.tables.online.statement_job import StatementJob, reopen
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.errors import (
@@ -47,7 +80,6 @@ from dsdb.sql.errors import (
     QueryCanceledError,
     SerializationError,
     SqlError,
-    UndefinedTableError,
     UnknownOutcomeError,
 )
 from dsdb.sql.ports.transactions import PortError, RangeUnavailableError
@@ -65,63 +97,16 @@ FINISH_S = 15.0
 UNAVAILABLE_S = 60.0
 """How long a job goes on trying while it reaches neither the catalogue nor rows."""
 _STOPPING = "the node is stopping"
+_TRANSIENT = (CannotConnectNowError, SerializationError, UnknownOutcomeError, DiskFullError, PortError)
+"""Errors after which a job tries again to publish a version."""
 _PAUSE_S = 0.2
 _POLL_S = 0.02
 
 
-def begin_change(editor: CatalogEditor, old: TableDescriptor, new: TableDescriptor, text: str, services: Services) -> SchemaJob | None:
-    """Put the first version of a change into the editor.  Return its job; None if that version is also the last."""
-    assert not old.pending, "a table has one change at a time, and this one would replace the other"
-    step = next_step(old, new)
-    if step is None:
-        return None
-    if step.is_last and not step.work and can_coexist(old, step.table):
-        editor.replace_table(old, step.table)
-        return None
-    check_key_types(new)
-    job = _new_job(editor, old, text, services)
-    pending = PendingChange(job_id=job.job_id, statement=job.statement, target=encode_target(new), first=encode_target(old))
-    table = step.table if not step.work and not step.is_last else msgspec.structs.replace(old, version=old.version + 1)
-    editor.replace_table(old, msgspec.structs.replace(table, pending=(pending,)))
-    return job
-
-
-def begin_statement_job(
-    editor: CatalogEditor, table: TableDescriptor, target: TableDescriptor, statement: JobStatement, services: Services
-) -> SchemaJob:
-    """Put the begin of a change without steps into the editor, and return its job."""
-    job = _new_job(editor, table, statement.text, services)
-    pending = PendingChange(
-        job_id=job.job_id, statement=job.statement, target=encode_target(target), first=encode_target(table), whole=statement
-    )
-    editor.replace_table(table, msgspec.structs.replace(table, version=table.version + 1, pending=(pending,)))
-    return job
-
-
-def _new_job(editor: CatalogEditor, table: TableDescriptor, text: str, services: Services) -> SchemaJob:
-    job = SchemaJob(
-        job_id=editor.catalog.version + 1,
-        table_id=table.table_id,
-        statement=text[:STATEMENT_CHARS_MAX],
-        node_id=services.catalogs.node_id,
-        began_us=services.now(),
-        beat=MIN_TIMESTAMP,
-    )
-    editor.rows[job.key] = encode_job(job)
-    return job
-
-
-class _Position(msgspec.Struct, frozen=True):
-    """The state of a change.
-
-    work: to do before the next version; needs_barrier: statements cannot use the present version beside the next one; is_over: there is
-    no next version.
-    """
+class _Gone(msgspec.Struct, frozen=True):
+    """The stored descriptor no longer has the change.  table: None if it was dropped."""
 
     table: TableDescriptor | None
-    work: tuple[Work, ...] = ()
-    needs_barrier: bool = False
-    is_over: bool = False
 
 
 class OnlineChange:
@@ -136,208 +121,201 @@ class OnlineChange:
         committed: Callable[[], None],
         versions: tuple[TableDescriptor, TableDescriptor] | None = None,
     ) -> None:
-        """client: the statement that began it, if that waits; committed: is called when the change can no longer be undone.
+        """client: the statement that began it, if that waits; committed: is called when the change has succeeded for good.
 
         versions: of the table before and after the change, for the client.
         """
+        self.state = State(claim.row.job_id)
+        """Only `_note_event` changes it."""
+        self.has_client = client is not None
         self._versions = versions
         self._claim, self._job = claim, claim.row
         claim.on_heartbeat = self._on_heartbeat
         self._services = services
         self._catalogs = services.catalogs
         self._locks = None if client is None else JobLocks(client)
-        self._is_own = client is not None
-        self._has_row = client is None or claim.row.beat != MIN_TIMESTAMP
-        """Whether the job's row stays after its end.  A statement that ends before its first heartbeat leaves none."""
         self._committed = committed
-        self._failure: SqlError | None = _cancelled_by_job() if claim.row.is_cancelled else None
-        """Why the change is undone."""
-        self._is_ending = False
-        """Whether the version that is being published is the last one."""
-        self._is_over = False
-        self._left = ""
-        """Why the change goes on elsewhere, without this node or its client."""
-        self._is_lost = False
-        """Whether another node has taken over the job."""
-        self._is_stuck = False
-        """Whether the next version cannot be published, so that the change is undone although no work is left."""
-        self._done: set[Work] = set()
+        self._keeps_row = client is None or claim.row.beat != MIN_TIMESTAMP
+        """Whether the job's row stays after its end.  A statement that ends before its first heartbeat leaves none."""
+        self._publishing: Publish | None = None
+        """The version that the latest transaction on the catalogue has written."""
         self._loaded_since: Timestamp | None = None
         """A timestamp before the first load of an index at this node."""
         self._progressed_at = trio.current_time()
         self._working = trio.CancelScope()
         self._beating = trio.CancelScope(shield=True)
+        self._notice_cancel(claim.row)
 
     async def run(self) -> None:
-        """Run the change to its end.  Raises the SqlError for which it was undone.
+        """Run the change to its end.  Raises the SqlError for which it was undone, or UnknownOutcomeError.
 
         *Cancellation* undoes the change of a statement, or waits for its end if it can no longer be undone.  Any other goes on elsewhere,
         and so does that of a statement if the node stops.
         """
-        begins = "begins" if self._is_own else "goes on at this node"
+        begins = "begins" if self.has_client else "goes on at this node"
         log.info("schema change %d %s: %s", self._job.job_id, begins, " ".join(self._job.statement.split()))
         try:
             await self._run()
         except BaseException:
-            has_succeeded = self._is_own and self._is_over and self._failure is None
-            if not self._left and not (has_succeeded and is_cancelled()):
+            # A cancellation would tell the client that its statement has had no effect.
+            if not self.has_client or self.state.phase not in (Phase.SUCCEEDED, Phase.UNKNOWN, Phase.LEFT):
                 raise
         finally:
             self._catalogs.abandon_barriers(self._job.key)
-            log.info("schema change %d %s", self._job.job_id, self._outcome())
-        if self._left:
-            hint = f"The change is job {self._job.job_id}, which another node leads to its end: see SHOW JOBS."
-            raise UnknownOutcomeError(self._left, hint=hint)
-        if self._failure is not None:
-            raise self._failure
-
-    def _outcome(self) -> str:
-        """Say for the log how the change has ended here."""
-        if self._failure is not None and not self._left:
-            return f"has failed: {_reason(self._failure)}"
-        is_elsewhere = self._left or (is_cancelled() and not self._is_ending)
-        return "goes on at another node" if is_elsewhere else "has succeeded"
+            log.info("schema change %d %s", self._job.job_id, _summary(self.state))
+        if self.state.error is not None:
+            raise self.state.error
 
     async def _run(self) -> None:
         async with trio.open_nursery() as nursery:
-            if self._is_own:  # the job runner keeps the claim of an adopted job
+            if self.has_client:  # the job runner keeps the claim of an adopted job
                 nursery.start_soon(self._keep_claim)
             try:
                 await self._run_steps()
             except BaseException:
-                if self._is_own and self._services.is_stopping:
-                    self._left = _STOPPING
-                if self._left or not self._is_own or not is_cancelled():
-                    raise
-                self._failure = self._failure or QueryCanceledError("canceling statement due to user request")
-                with trio.move_on_after(FINISH_S) as finishing:
-                    finishing.shield = True
-                    self._left = "whether the change is undone is not known"
-                    await self._ask_to_undo()
-                    self._left = ""
-                    await self._run_steps()
+                if self.has_client and self._services.is_stopping:
+                    self._note_event(Interrupted(_STOPPING))
+                elif self.has_client and is_cancelled():
+                    await self._finish_cancelled()
                 raise
             finally:
                 self._beating.cancel()
 
+    async def _finish_cancelled(self) -> None:
+        """Undo the change of a cancelled statement, or complete it, within FINISH_S."""
+        self._note_event(CancelAsked(QueryCanceledError("canceling statement due to user request")))
+        with trio.move_on_after(FINISH_S, shield=True), suppress(PortError):
+            await self._ask_to_undo()
+            await self._run_steps()
+        if self.state.phase not in FINAL:
+            self._note_event(TimedOut())
+
     async def _run_steps(self) -> None:
-        """Go on to the end of the change, or back to its begin if `_failure` is set."""
-        while not (position := await self._advance()).is_over:
-            assert position.table is not None, "else it is over"
-            if self._is_lost:
+        """Make moves until the state is final."""
+        while self.state.phase not in FINAL:
+            move = await self._advance()
+            if isinstance(move, _Gone):
+                await self._learn_outcome(move.table)
+            elif self.state.phase in WAITING:
                 await trio.sleep(_POLL_S)
-                continue
-            self._working = trio.CancelScope()
-            try:
-                with self._working:
-                    if position.work:
-                        await self._do_all(position.work, position.table)
-            except ChangeGoneError:
-                self._done.clear()
-            except SqlError as error:
-                if self._services.is_stopping:
-                    self._left = _STOPPING  # the error may come from the stop
-                    return
-                is_transient = isinstance(error, CannotConnectNowError | UnknownOutcomeError)
-                if is_transient and trio.current_time() < self._progressed_at + UNAVAILABLE_S:
-                    self._job = msgspec.structs.replace(self._job, rows=0)
-                    await trio.sleep(_PAUSE_S)  # the next round does the work again
-                elif await self._is_adopted():
-                    self._is_lost = True
-                else:
-                    if self._failure is not None:
-                        await trio.sleep(_PAUSE_S)
-                    self._failure = self._failure or error
-        if not self._is_ending:
-            try:
-                await self._learn_outcome(position.table)
-            except PortError as error:
-                if not self._is_own:
-                    raise
-                self._left = f"the outcome of the change is not known: {error}"
-                return
-        self._is_over = True
+            elif self.state.phase in WORKING and isinstance(move, DoWork | Publish) and move.work:
+                await self._work(move.work, move.table)
+
+    def _note_event(self, event: Event) -> None:
+        """Go to the next state.  Work that is under way stops if the phase changes."""
+        before, self.state = self.state, step(self.state, event)
+        if self.state.phase is not before.phase:
+            self._working.cancel()
 
     # ---- Versions ----
 
-    async def _advance(self) -> _Position:
-        """Publish the next version whose work is done.  Return the work before the one after it."""
+    async def _advance(self) -> Move | _Gone | None:
+        """Publish the next version whose work is done.  Return the last move; None if the job has given up."""
         give_up_at = trio.current_time() + UNAVAILABLE_S
-        while True:
+        while self.state.phase not in FINAL:
             try:
-                position = await self._catalogs.change(self._edit, committed=self._note_published)
-                if not position.needs_barrier:
-                    return position
-                assert position.table is not None, "it is to be barred"
-                await self._catalogs.raise_barriers([position.table], self._job.key)
-                continue
-            except (CannotConnectNowError, SerializationError, UnknownOutcomeError, DiskFullError) as error:
+                move = await self._catalogs.change(self._edit, committed=self._note_published)
+                if isinstance(move, RaiseBarrier):
+                    await self._catalogs.raise_barriers([move.table], self._job.key)
+                    continue
+            except _TRANSIENT as error:
                 # The next try finds out whether this one has published a version.
                 if trio.current_time() > give_up_at or (self._services.is_stopping and isinstance(error, CannotConnectNowError)):
-                    self._failure = UnknownOutcomeError(
-                        f"the outcome of the change is not known: {error}", hint=f"It goes on as job {self._job.job_id}: see SHOW JOBS."
-                    )
-                    self._is_ending = True
-                    return _Position(None, is_over=True)
+                    self._note_event(Interrupted(f"the outcome of the change is not known: {error}"))
             except Exception as error:  # the root of a job, which would otherwise be taken over again and again
-                if self._is_stuck or isinstance(error, PortError):
-                    raise
-                self._is_stuck, self._failure = True, self._failure or self._as_failure(error)
-            await trio.sleep(_PAUSE_S)
-
-    async def _edit(self, editor: CatalogEditor) -> _Position:
-        self._is_ending = False
-        table = editor.catalog.table_by_id(self._job.table_id)
-        pending = None if table is None else _pending(table, self._job.job_id)
-        if table is None or pending is None:
-            return _Position(table, is_over=True)
-        if pending.is_reverting and self._failure is None:
-            # Another node has begun to undo the change, and this one may publish its last version.
-            self._failure = _error_of(await schema_job(self._services.begin(), self._job.job_id) or self._job)
-        if self._failure is not None and not pending.is_reverting:
-            if self._is_stuck or pending.whole is not None or has_work(table, decode_target(pending.target)):
-                pending = msgspec.structs.replace(pending, is_reverting=True)
-                editor.rows[self._job.key] = encode_job(self._described(JobState.REVERTING))
+                self._note_event(PublishFailed(self._as_failure(error)))
             else:
-                self._failure = None  # it is too late to undo the change
-        elif self._is_lost:
-            return _Position(table)
-        step = _next_step(table, pending)
-        if step is not None and (pending.whole is not None or not self._done.issuperset(step.work)):
-            return _Position(table, step.work)
-        new = msgspec.structs.replace(table, version=table.version + 1) if step is None else step.table
-        if not can_coexist(table, new) and table.table_id not in editor.catalog.barriers:
-            return _Position(table, needs_barrier=True)
-        self._is_ending = step is None or step.is_last
-        new = msgspec.structs.replace(new, pending=() if self._is_ending else (pending,))
-        editor.replace_table(table, new)
-        if self._is_ending:
-            if pending.is_reverting:
-                # The sequences of new columns came with the first version, and the columns themselves perhaps never.
-                editor.remove_columns_sequences(decode_target(pending.target), new)
-            state = self._result() if pending.is_reverting else JobState.SUCCEEDED
-            editor.rows[self._job.key] = encode_job(self._described(state)) if self._has_row else None
-            return _Position(new, is_over=True)
-        following = _next_step(new, pending)
-        return _Position(new, () if following is None else following.work)
+                if isinstance(move, Publish) and not move.table.pending:
+                    self._note_event(self._ended_by(move.table, move.pending))
+                return move
+            if self.state.phase not in FINAL:
+                await trio.sleep(_PAUSE_S)
+        return None
+
+    async def _edit(self, editor: CatalogEditor) -> Move | _Gone:
+        """Choose the next move, and put its version into the editor.  The transaction may fail, so only stored facts become events."""
+        table = editor.catalog.table_by_id(self._job.table_id)
+        pending = pending_of(table, self._job.job_id)
+        if table is None or pending is None:
+            return _Gone(table)
+        if pending.is_reverting:
+            # If another node has begun to undo the change, its row has the reason.
+            error = self.state.error or error_of(await schema_job(self._services.begin(), self._job.job_id) or self._job)
+            self._note_event(UndoSeen(error))
+        elif self.state.phase in WANTING_UNDO and not can_undo(table, pending):
+            self._note_event(TooLate())
+        move = next_move(self.state, table, pending, is_barred=table.table_id in editor.catalog.barriers)
+        if isinstance(move, Publish):
+            self._publishing = move
+            editor.replace_table(table, move.table)
+            if not move.table.pending:
+                self._write_end(move, editor)
+            elif move.pending.is_reverting and not pending.is_reverting:
+                editor.rows[self._job.key] = encode_job(row_of(self.state, self._job, self._services.now()))
+        return move
+
+    def _write_end(self, last: Publish, editor: CatalogEditor) -> None:
+        if last.pending.is_reverting:
+            # The sequences of new columns came with the first version, and the columns themselves perhaps never.
+            editor.remove_columns_sequences(decode_target(last.pending.target), last.table)
+        editor.rows[self._job.key] = encode_job(self._row_after(self._ended_by(last.table, last.pending))) if self._keeps_row else None
 
     def _note_published(self) -> None:
-        if self._is_ending and self._failure is None:
+        move = self._publishing
+        assert move is not None, "only a version changes the catalogue"
+        if move.pending.is_reverting:
+            assert self.state.error is not None, "a change is undone for a reason"
+            self._note_event(UndoSeen(self.state.error))
+        elif not move.table.pending:
             self._committed()
 
-    def _described(self, state: JobState) -> SchemaJob:
-        """Return the job's row in another state."""
-        job = msgspec.structs.replace(self._job, state=state, ended_us=self._services.now() if state.has_ended else 0)
-        if self._failure is not None:
-            job = msgspec.structs.replace(job, why=_reason(self._failure), sqlstate=self._failure.sqlstate)
-        return job
+    def _ended_by(self, table: TableDescriptor, pending: PendingChange) -> Ended:
+        """Return the event of a last version that this node stores.  The change has ended in the direction that the descriptor had."""
+        return Ended(table, msgspec.structs.replace(self._job, state=JobState.REVERTING if pending.is_reverting else JobState.RUNNING))
 
-    def _result(self) -> JobState:
-        """Return the state of the job once it is undone."""
-        sqlstate = self._job.sqlstate if self._failure is None else self._failure.sqlstate
-        return JobState.CANCELLED if sqlstate == QueryCanceledError.sqlstate else JobState.FAILED
+    def _row_after(self, ended: Ended) -> SchemaJob:
+        """Return the job's row with its result.  The state itself changes only when that is stored."""
+        return row_of(step(self.state, ended), self._job, self._services.now())
+
+    async def _learn_outcome(self, table: TableDescriptor | None) -> None:
+        """Find out how the change has ended, if this node does not know that it has published the last version."""
+        try:
+            txn = self._services.begin()
+            ended = Ended(table, await schema_job(txn, self._job.job_id), self._versions)
+            if ended.row is not None and not ended.row.state.has_ended:
+                # DROP ends the change.  TRUNCATE completes it, or finishes undoing it.
+                put_job(txn, self._row_after(ended))
+                await txn.commit()
+        except PortError as error:
+            self._note_event(Interrupted(f"the outcome of the change is not known: {error}"))
+            return
+        self._note_event(ended)
+        if self.state.phase is Phase.SUCCEEDED:
+            self._committed()
 
     # ---- Work ----
+
+    async def _work(self, works: Sequence[Work], table: TableDescriptor) -> None:
+        """Do work until it ends or the phase changes, and note how it has ended."""
+        self._working = trio.CancelScope()
+        try:
+            with self._working:
+                await self._do_all(works, table)
+        except ChangeGoneError:
+            self._note_event(WorkOutdated())
+        except SqlError as error:
+            is_transient = isinstance(error, CannotConnectNowError | UnknownOutcomeError)
+            if self._services.is_stopping:
+                self._note_event(Interrupted(_STOPPING))  # the error may come from the stop
+            elif is_transient and trio.current_time() < self._progressed_at + UNAVAILABLE_S:
+                self._job = msgspec.structs.replace(self._job, rows=0)
+                await trio.sleep(_PAUSE_S)  # the next round does the work again
+            elif await self._is_adopted():
+                self._note_event(Adopted())
+            else:
+                if self.state.phase is Phase.REVERTING:
+                    await trio.sleep(_PAUSE_S)  # there is no other way, so the next round does the work again
+                self._note_event(WorkFailed(error))
 
     async def _do_all(self, works: Sequence[Work], table: TableDescriptor) -> None:
         """Do the work before the next step beside the table's writers.  Then keep them out, if the steps that follow would fail them."""
@@ -346,13 +324,15 @@ class OnlineChange:
             self._locks.release()
         for work in works:
             await self._do(work, table)
-        if self._locks is not None and not pending.is_reverting and _fails_writers(table, pending):
+        if self._locks is not None and not pending.is_reverting and fails_writers(table, pending):
             try:
                 await self._locks.take()
             except RangeUnavailableError as error:
                 raise CannotConnectNowError(f"the table cannot be locked: {error}") from error
-        self._done.update(works)
-        await self._look_for_cancel()
+        self._note_event(WorkDone(tuple(works)))
+        # A change that ends before the next heartbeat would otherwise ignore a CANCEL JOB since the last one.
+        with suppress(PortError):
+            self._notice_cancel(await schema_job(self._services.begin(), self._job.job_id))
 
     async def _do(self, work: Work, table: TableDescriptor) -> None:
         """Do some work of the next step.  Raises SqlErrors, ChangeGoneError."""
@@ -363,8 +343,8 @@ class OnlineChange:
 
         def is_due(present: Catalog) -> bool:
             found = present.table_by_id(table.table_id)
-            pending = None if found is None else _pending(found, self._job.job_id)
-            step = None if found is None or pending is None else _next_step(found, pending)
+            pending = pending_of(found, self._job.job_id)
+            step = None if found is None or pending is None else step_of(found, pending)
             return step is not None and work in step.work
 
         try:
@@ -376,9 +356,10 @@ class OnlineChange:
                     self._loaded_since = await runner.reader().read_timestamp()
                 await TableWork(table, binder, self._services, runner, self._loaded_since).do(work)
                 return
-            if not self._is_own:
+            if not self.has_client:
                 await reopen(table, self._services)
-            await StatementJob(self._job, whole, lambda: self._described(JobState.SUCCEEDED), self._note).run(database.name, self._services)
+            job = StatementJob(self._job, whole, lambda: self._row_after(self._ended_by(table, table.pending[0])), self._note)
+            await job.run(database.name, self._services)
         except (PortError, CorruptionError) as error:
             raise to_sql_error(error, catalog, Access(catalog, ROOT.name, ROOT)) from error
         except (SqlError, ChangeGoneError):
@@ -400,20 +381,22 @@ class OnlineChange:
     # ---- The job's row ----
 
     async def _keep_claim(self) -> None:
-        """Write the heartbeats of a statement's job.  If another node adopts it, only wait for the outcome."""
+        """Write the heartbeats of a statement's job, until another node adopts it."""
         with self._beating:
             await self._claim.keep(BEAT_S)
-            self._is_lost = True
-            self._working.cancel()
+            self._note_event(Adopted())
 
     def _on_heartbeat(self, stored: SchemaJob) -> Fields:
         if stored.state.has_ended:
             return None
-        self._has_row = True
-        if stored.is_cancelled and self._failure is None:
-            self._failure = _cancelled_by_job()
-            self._working.cancel()
+        self._keeps_row = True
+        self._notice_cancel(stored)
         return {"rows": self._job.rows}
+
+    def _notice_cancel(self, stored: SchemaJob | None) -> None:
+        if stored is not None and stored.is_cancelled:
+            self._keeps_row = True
+            self._note_event(CancelAsked(QueryCanceledError("canceling statement due to CANCEL JOB")))
 
     async def _is_adopted(self) -> bool:
         """Tell whether another node has taken the job since the last heartbeat."""
@@ -421,13 +404,6 @@ class OnlineChange:
             stored = await schema_job(self._services.begin(), self._job.job_id)
             return stored is None or stored.node_id != self._job.node_id
         return False
-
-    async def _look_for_cancel(self) -> None:
-        """Notice a CANCEL JOB since the last heartbeat.  Otherwise a change that ends before the next one would ignore it."""
-        with suppress(PortError):
-            stored = await schema_job(self._services.begin(), self._job.job_id)
-            if stored is not None and stored.is_cancelled and self._failure is None:
-                self._failure, self._has_row = _cancelled_by_job(), True
 
     async def _ask_to_undo(self) -> None:
         """Note in the job's row that the change is to be undone, so that another node does so if this one is too slow."""
@@ -444,85 +420,19 @@ class OnlineChange:
                     raise
                 await trio.sleep(_POLL_S)  # usually a heartbeat has changed the row in between
 
-    async def _learn_outcome(self, table: TableDescriptor | None) -> None:
-        """Find out how the change has ended, if it was not here."""
-        txn = self._services.begin()
-        stored = await schema_job(txn, self._job.job_id)
-        if stored is None:
-            # It has ended here, in an attempt whose outcome was not known at first, or so long ago that its row was deleted.
-            self._learn_from_table(table)
-            return
-        if not stored.state.has_ended:
-            # DROP ends the change.  TRUNCATE completes it, or finishes undoing it.
-            if table is None:
-                self._failure = UndefinedTableError("the table was dropped before its change was complete")
-            elif stored.state is JobState.REVERTING:
-                self._failure = self._failure or _error_of(stored)
-            state = JobState.SUCCEEDED if self._failure is None else self._result()
-            stored = self._described(state)
-            put_job(txn, stored)
-            await txn.commit()
-        if stored.state is JobState.SUCCEEDED:
-            self._failure = None
-            self._committed()
-        elif self._failure is None:
-            self._failure = _error_of(stored)
-
-    def _learn_from_table(self, table: TableDescriptor | None) -> None:
-        """Find out by its descriptor how a change has ended."""
-        has_succeeded = None if table is None or self._versions is None else has_arrived(table, *self._versions)
-        if has_succeeded:
-            self._failure = None
-            self._committed()
-        elif has_succeeded is None:
-            self._failure = UnknownOutcomeError(
-                "the outcome of the change is not known: its job is no longer listed, and the table was changed again or dropped",
-                hint="Look at the table before you run the statement again.",
-            )
-        elif self._failure is None:
-            self._failure = SerializationError(
-                "another node has undone the change, and its job with the reason is no longer listed", hint="Run the statement again."
-            )
-
 
 def is_cancelled() -> bool:
     """Tell whether the running task is being cancelled.  Its exception may be a group of Cancelled."""
     return trio.current_effective_deadline() == -math.inf
 
 
-def _pending(table: TableDescriptor, job_id: int) -> PendingChange | None:
-    return next((pending for pending in table.pending if pending.job_id == job_id), None)
-
-
-def _next_step(table: TableDescriptor, pending: PendingChange) -> Step | None:
-    """Return the next step of a change, or of its way back."""
-    if pending.whole is not None:
-        return None if pending.is_reverting else Step((Work(WorkKind.RUN_STATEMENT, pending.job_id),), table, is_last=True)
-    return next_step(table, decode_target(pending.first if pending.is_reverting else pending.target))
-
-
-def _fails_writers(table: TableDescriptor, pending: PendingChange) -> bool:
-    """Tell whether the steps from a version up to the next work make writes under that version invalid."""
-    step, later = None if pending.whole is not None else _next_step(table, pending), table
-    while step is not None and (later is table or not step.work):
-        later = step.table
-        step = _next_step(later, pending)
-    return not can_outlive(table, later, has_written=True)
-
-
-def _cancelled_by_job() -> SqlError:
-    return QueryCanceledError("canceling statement due to CANCEL JOB")
-
-
-def _reason(error: SqlError) -> str:
-    """Return the message of an error, with the detail that names the row at fault."""
-    return f"{error.message}: {error.detail}" if error.detail else error.message
-
-
-def _error_of(job: SchemaJob) -> SqlError:
-    """Return the error that ended a job on another node."""
-    kinds = {kind.sqlstate: kind for kind in SqlError.__subclasses__()}
-    return kinds.get(job.sqlstate, SqlError)(job.why)
+def _summary(state: State) -> str:
+    """Say for the log how a change has ended at this node."""
+    if state.phase is Phase.SUCCEEDED:
+        return "has succeeded"
+    if state.phase in (Phase.FAILED, Phase.UNKNOWN) and state.error is not None:
+        return f"has failed: {reason_of(state.error)}"
+    return "goes on at another node"
 
 
 def owners_session(table: TableDescriptor, database: str, catalog: Catalog) -> SessionState:
