@@ -13,31 +13,16 @@ import re
 import time
 import traceback
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import click
 import trio
 
-from tests.sim.explorer.cases import SEPARATOR, Case, StepNotReached, cases_of, run_case
-from tests.sim.explorer.subjects import SUBJECTS
+from tests.sim.explorer.cases import Case, StepNotReached, run_case
+from tests.sim.explorer.choice import chosen_cases
 
 CASES_PER_COLLECTION = 8
 """Garbage is collected only between cases, because it would take a tenth of the time."""
-
-
-def _matches(wanted: str, name: str, names: Sequence[str]) -> bool:
-    """A whole name chooses only itself."""
-    return wanted == name if wanted in names else wanted in name
-
-
-def chosen_cases(patterns: Sequence[str], *, samples: bool) -> Iterator[Case]:
-    """Yield the cases that some patterns choose, or all."""
-    for pattern in patterns or [""]:
-        operation, step, fault = [*map(str.strip, pattern.split(SEPARATOR.strip())), "", ""][:3]
-        for subject in [each for name, each in SUBJECTS.items() if _matches(operation, name, list(SUBJECTS))]:
-            cases = cases_of(subject, samples=samples and "#" not in step)
-            steps = [case.step for case in cases]
-            yield from [case for case in cases if _matches(step, case.step, steps) and fault in case.fault]
 
 
 class _TimedFormatter(logging.Formatter):

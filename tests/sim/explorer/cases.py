@@ -63,11 +63,14 @@ def steps_of(subject: type[Subject]) -> list[Step]:
 
 
 def cases_of(subject: type[Subject], *, samples: bool = True) -> list[Case]:
-    """Return the cases of an operation.  samples: leave out most of the steps that repeat.  Raises Violation."""
+    """Return the cases of an operation.  samples: leave out most steps that repeat, here or in other subjects.  Raises Violation."""
     steps = steps_of(subject)
-    totals = Counter(step.label for step in steps)
-    chosen = [step for step in steps if not samples or step.number in _spread(totals[step.label], SAMPLED[step.kind])]
-    return [Case(subject, str(step), name) for step in chosen for name, fault in FAULTS.items() if fault.suits(step)]
+    totals, faults = Counter(step.label for step in steps), FAULTS
+    if samples:
+        steps = [step for step in steps if not any(part in step.label for part in subject.skipped)]
+        steps = [step for step in steps if step.number in _spread(totals[step.label], SAMPLED[step.kind])]
+        faults = subject.faults or FAULTS
+    return [Case(subject, str(step), name) for step in steps for name in faults if FAULTS[name].suits(step)]
 
 
 def _spread(total: int, count: int) -> set[int]:

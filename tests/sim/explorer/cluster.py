@@ -155,7 +155,8 @@ class Cluster:
     async def add_node(self) -> Host:
         """Start a further node."""
         number = len(self.nodes)
-        host = Host("abcdefgh"[number], Address(f"10.0.0.{number + 1}", 7432), postgres_version=None if number else "18")
+        name, address = "abcdefgh"[number], Address(f"10.0.0.{number + 1}", 7432)
+        host = Host(name, address, locality=(("zone", name),), postgres_version=None if number else "18")
         self.nodes.append(host)
         return await self.hosts.start(host, *self.nodes[: min(number, 1)])
 

@@ -23,6 +23,10 @@ class Subject:
     """Prefixes of the modules that work for the operation.  Their messages are steps also in the background, and they name the steps."""
     jobs: tuple[type, ...] = ()
     """The kinds of background jobs that it puts to work."""
+    faults: tuple[str, ...] | None = None
+    """The names of the faults, if another subject has the same steps and gets them all."""
+    skipped: tuple[str, ...] = ()
+    """Parts of the names of steps that another subject has too."""
     replaced_s = 9.0
     """Time after which others have taken the work of a silent node."""
     lingers_s = 0.1

@@ -76,12 +76,14 @@ class ReadCommitted(LargeTransaction):
 
     name = "large transaction, read committed"
     begin = "BEGIN"
+    faults, skipped = ("pause", "cut off", "move"), ("sync",)
 
 
 class LargeBlock(LargeTransaction):
     """The same in one DO, which tells what it has read in notices."""
 
     name = "large DO"
+    faults, skipped = ("pause", "cut off", "lost reply", "cancel"), ("sync",)
 
     async def operate(self, cluster: Cluster) -> None:
         notices = [f"RAISE NOTICE '%', ({text})" for text in self.reads]
