@@ -13,6 +13,7 @@ No node counts all changes of a table.  So each node requests new statistics wit
 Invariants:
 - The planner gets statistics from memory, without waiting.
 - Statistics are stored only while their table exists, and are removed soon after it.
+- A slow survey does not replace the statistics of one that began later.
 - A renewal sees all changes that were committed before its request.
 
 Not here: statistics just after a load (`table_growth`).
@@ -76,6 +77,10 @@ EXPECTED = (KvError, PortError, SqlError)
 """Errors that the next check retries."""
 WORK_SHARE = 0.2
 """Largest share of the time for a background survey while statements run."""
+
+
+class _OvertakenError(Exception):
+    """A survey that began later has stored its statistics first."""
 
 
 class Survey(Protocol):
@@ -197,12 +202,17 @@ class Statistics(LongLived):
         self, table: TableDescriptor, counted: Set[int], effort: Effort, *, past: Timestamp | None = None, work_share: float = 1.0
     ) -> bool:
         changed = 0 if past is not None else self._changed.get(table.table_id, 0)
+        began_us = self._clock.wall_ms() * 1000
         ts = past or await self._transactions.begin().read_timestamp()
         gathering = await self._survey(table, frozenset(counted), ts, is_past=past is not None, work_share=work_share, effort=effort)
         before = self._known.get(table.table_id)
-        made = await self._worker.run(partial(gathering.statistics, table, self._clock.wall_ms() * 1000, before))
-        if not await self._write([made]):
-            return False
+        made = await self._worker.run(partial(gathering.statistics, table, began_us, before))
+        try:
+            if not await self._write([made], surveyed_at=ts):
+                return False
+        except _OvertakenError:
+            await self.refresh()
+            return True
         async with self._reading:
             self._cache(made)
         self.counters.of_table(table.table_id, table.database_id).renewals += effort is not THOROUGH
@@ -230,15 +240,17 @@ class Statistics(LongLived):
 
     # ---- Stored statistics ----
 
-    async def _write(self, made: Sequence[TableStatistics]) -> list[TableStatistics]:
-        """Store the statistics whose tables exist, and return them.  Raises PortError."""
+    async def _write(self, made: Sequence[TableStatistics], surveyed_at: Timestamp | None = None) -> list[TableStatistics]:
+        """Store the statistics whose tables exist, and return them.  Raises PortError, and _OvertakenError for those of a survey."""
         left = WRITE_TRIES
         while True:
             txn = self._transactions.begin()
-            tables = await txn.get([system_key("table", each.table_id) for each in made])
-            written = [each for each, table in zip(made, tables) if table is not None]
+            found = await txn.get([system_key(tag, each.table_id) for tag in ("table", "statistics") for each in made])
+            written = [each for each, table in zip(made, found) if table is not None]
             if not written:
                 return []
+            if surveyed_at is not None and await self._is_overtaken(made[0], found[-1], surveyed_at):
+                raise _OvertakenError
             for each in written:
                 txn.put(system_key("statistics", each.table_id), _ENCODE(msgspec.structs.replace(each, sample=b"")))
                 txn.put(system_key("statistics_sample", each.table_id), each.sample)
@@ -252,6 +264,13 @@ class Statistics(LongLived):
                 if not left:
                     raise
             await trio.sleep(PAUSE_S)
+
+    async def _is_overtaken(self, made: TableStatistics, stored: bytes | None, surveyed_at: Timestamp) -> bool:
+        """Tell whether a later survey has stored its statistics during this one."""
+        if stored is None or _DECODE(stored).made_us <= made.made_us:
+            return False
+        # The clock of another node may be ahead, so its statistics count only if they are new.
+        return await self._transactions.begin(read_ts=surveyed_at).get([system_key("statistics", made.table_id)]) != [stored]
 
     async def forget(self, table_id: int) -> None:
         """Remove the statistics of a dropped table.  Raises PortError."""
