@@ -10,6 +10,7 @@ from typing import NamedTuple
 import trio
 
 from dsdb.env import Address
+from dsdb.env.processor import ProcessorTimes
 from dsdb.protocol.postgres.frames import Fields
 from dsdb.protocol.postgres.messages import CANCEL_CODE
 from tests.checkers.history import Violation
@@ -20,7 +21,7 @@ from tests.sim.network import SimHost
 OPERATOR, OTHERS = "operator", "others"
 """The machines of the operation's client, and of all other clients."""
 CONNECTION_LOST, OUTCOME_UNKNOWN = "08006", "40003"
-TRANSIENT = ("40001", "40P01", OUTCOME_UNKNOWN, "53100", "57P03", CONNECTION_LOST)
+TRANSIENT = ("40001", "40P01", OUTCOME_UNKNOWN, "53100", "57P01", "57P03", CONNECTION_LOST)
 """The errors that a fault may cause.  A client then tries again."""
 PATIENCE_S = 60.0
 """Time for which a client tries a statement again."""
@@ -157,6 +158,8 @@ class Cluster:
         number = len(self.nodes)
         name, address = "abcdefgh"[number], Address(f"10.0.0.{number + 1}", 7432)
         host = Host(name, address, locality=(("zone", name),), postgres_version=None if number else "18")
+        # The coordinator's decisions must not depend on the real processor.
+        host.processor = lambda: ProcessorTimes(0.0, 0.0)
         self.nodes.append(host)
         return await self.hosts.start(host, *self.nodes[: min(number, 1)])
 

@@ -41,7 +41,7 @@ class LargeTransaction(Subject):
         await cluster.run(*ITEMS)
         self.toucher = Toucher([2, ROWS - 1])
         self.after = " ".join(f"{key}:1" for key in self.keys)
-        self.reads = {STATE: self.after, "SELECT count(*) FROM items WHERE round = 1": str(len(self.keys))}
+        self.reads = {"SELECT count(*) FROM items WHERE round = 1": str(len(self.keys)), STATE: self.after}
 
     async def operate(self, cluster: Cluster) -> None:
         for text in (self.begin, *self.writes, *self.reads, "COMMIT"):
