@@ -743,6 +743,48 @@ def pauses_read_snapshots(tree: Tree) -> Iterator[Fault]:
                     yield source.fault(node, f"{ast.unparse(node)} reads the live engine in a function that awaits", advice)
 
 
+_UNGUARDED_TYPES = re.compile(r"Services|StatementExecutor|Transaction|SessionServer|CatalogLeases|Router")
+_UNGUARDED_WORK = {"dsdb.jobs.schema_changes"}
+"""Runners that guard their commits by the version of the catalogue instead.  Add none."""
+
+
+def jobs_work_through_their_claims(tree: Tree) -> Iterator[Fault]:
+    """The `work` of a job reaches transactions, sessions and threads only through its claim, so a former owner has no effect."""
+    advice = "use `claim.services`, `claim.executor` or `claim.perform`"
+    for source in tree.sources:
+        is_of_job = source.module.startswith("dsdb.jobs.") and source.module != "dsdb.jobs.job_claim"
+        for node in source.nodes:
+            if isinstance(node, ast.ClassDef) and any("JobRunner" in ast.unparse(base) for base in node.bases):
+                for found in () if source.module in _UNGUARDED_WORK else _unguarded_uses(node):
+                    yield source.fault(found, f"the job's work uses {ast.unparse(found)}, which no claim guards", advice)
+            elif is_of_job and isinstance(node, ast.Attribute) and node.attr == "to_thread":
+                yield source.fault(node, "a job starts a thread, whose effects no claim confirms", advice)
+
+
+def _unguarded_uses(runner: ast.ClassDef) -> Iterator[ast.AST]:
+    """Yield the uses of the node's own services, and of the whole runner, in `work` and in the methods that it reaches."""
+    methods = {each.name: nodes_of(each) for each in runner.body if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef)}
+    unguarded, reached = _unguarded_fields(methods.get("__init__", [])), ["work"]
+    for name in reached:
+        nodes = methods.get(name, [])
+        fields = [node for node in nodes if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "self"]
+        yield from [field for field in fields if field.attr in unguarded]
+        yield from [node for node in nodes if isinstance(node, ast.Name) and node.id == "self" and all(node is not f.value for f in fields)]
+        reached += sorted({field.attr for field in fields}.intersection(methods).difference(reached))
+
+
+def _unguarded_fields(init: list[ast.AST]) -> set[str]:
+    """Return the fields that a runner's constructor makes from parameters which can begin transactions."""
+    parameters = {node.arg for node in init if isinstance(node, ast.arg) and _UNGUARDED_TYPES.search(ast.unparse(node))}
+    fields = {"_services"}
+    for node in init:
+        if isinstance(node, ast.Assign | ast.AnnAssign):
+            parts = nodes_of(node)
+            if any(isinstance(part, ast.Name) and part.id in parameters for part in parts):
+                fields |= {part.attr for part in parts if isinstance(part, ast.Attribute) and isinstance(part.ctx, ast.Store)}
+    return fields
+
+
 def sets_are_sorted_before_use(tree: Tree) -> Iterator[Fault]:
     """No loop, list or dict takes its order from a set, as far as the syntax shows."""
     for source in tree.sources:
@@ -949,6 +991,7 @@ RULES: tuple[Rule, ...] = (
     errors_are_caught_by_name,
     no_event_loop_sleeps,
     pauses_read_snapshots,
+    jobs_work_through_their_claims,
     sets_are_sorted_before_use,
     text_is_finished,
     prose_names_modules_that_exist,

@@ -29,6 +29,7 @@ from tests.house_rules import (
     imports_are_spelled_in_full,
     imports_go_down,
     imports_have_no_circle,
+    jobs_work_through_their_claims,
     libraries_are_declared,
     names_say_something,
     no_event_loop_sleeps,
@@ -92,6 +93,11 @@ def test_the_import_check_detects_loaded_modules() -> None:
 DEFERRED = "with deferrable_imports():\n    from dsdb.b import B\n"
 MODULE = '"""A module."""\n'
 
+RUNNER = """class A(JobRunner[Row]):
+    def __init__(self, sql: StatementExecutor):
+        self._sql = sql
+    async def work(self, claim):
+        """
 PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (imports_go_down, "dsdb/store/a.py", "from dsdb.ranges.router import Router", 2),
     (imports_go_down, "dsdb/store/a.py", "import dsdb.rpc.peer", 2),
@@ -157,6 +163,10 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (no_event_loop_sleeps, "dsdb/store/a.py", "import time\ntime.sleep(1)", 3),
     (pauses_read_snapshots, "dsdb/store/a.py", "async def f(reader: Reader):\n    await g(reader)", 2),
     (pauses_read_snapshots, "dsdb/store/a.py", "async def f(context):\n    await g(context.engine)", 3),
+    (jobs_work_through_their_claims, "dsdb/jobs/a.py", f"{RUNNER}self._services.begin()", 6),
+    (jobs_work_through_their_claims, "dsdb/jobs/b.py", f"{RUNNER}self._f()\n    def _f(self):\n        self._sql.run()", 8),
+    (jobs_work_through_their_claims, "dsdb/jobs/c.py", f"{RUNNER}Run(self)", 6),
+    (jobs_work_through_their_claims, "dsdb/jobs/d.py", "trio.to_thread.run_sync(send)", 2),
     (no_event_loop_sleeps, "sql/a.py", "from time import sleep", 2),
     (sets_are_sorted_before_use, "dsdb/raft/a.py", "for x in {1, 2}:\n    print(x)", 2),
     (sets_are_sorted_before_use, "dsdb/raft/a.py", "def f(ids: set[int]):\n    return [x for x in ids]", 3),

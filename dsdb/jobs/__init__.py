@@ -1,7 +1,9 @@
 """Background jobs of the cluster.
 
 `runner` starts and adopts the jobs that have a row with an owner: `schema_changes`, `change_feeds`, `subscriptions`, `backup_schedules`,
-`cron_jobs` and `row_ttl`.  `imports` tracks imports, backups and restores, which end with their sessions.
+`cron_jobs` and `row_ttl`.  Each works through its `job_claim`.
+
+`imports` tracks imports, backups and restores, which end with their sessions.
 
 The rest is periodic maintenance.  `abandoned_locks`, `cleanup`, `idle_watches`, `released_keys` and `StatisticsRenewal` act on the node
 that leads the system range, and `garbage_collection` on every node.

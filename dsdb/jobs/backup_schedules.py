@@ -4,6 +4,7 @@
 
 Invariants:
 - A due time has one backup, even if its node dies: another node continues it, or finds it complete.
+- The lock on the directory guards each write of a backup, after the claim has let its statement begin.
 - Several due times that were missed have one backup together.
 - The wall clock decides what is due.  The oracle's time does not: after an outage of all nodes it lags for a long time.
 - The row holds back the old versions that a running backup, or the next incremental one, reads (`version_holds`).
@@ -18,18 +19,18 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
-from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.errors import QueryCanceledError, SqlError, UndefinedObjectError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
@@ -56,15 +57,14 @@ class BackupSchedules(JobRunner[BackupSchedule]):
 
     def __init__(
         self,
-        services: Services,
-        executor: StatementExecutor,
+        services: StatementServices,
+        planner: StatementPlanner,
         clock: Clock,
         is_leader: Callable[[], bool],
         tasks: BackgroundTasks,
         events: EventSink,
     ) -> None:
-        super().__init__(services, clock, is_leader, tasks)
-        self._executor = executor
+        super().__init__(services, planner, clock, is_leader, tasks)
         self._events = events
 
     async def rows(self, txn: Transaction) -> Sequence[BackupSchedule]:
@@ -75,7 +75,7 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         """Tell whether the time for a backup has come."""
         return row.due_ms <= self._clock.wall_ms() and not row.is_paused
 
-    async def work(self, claim: Claim[BackupSchedule]) -> None:
+    async def work(self, claim: JobClaim[BackupSchedule]) -> None:
         """Make the backup, in several attempts if it fails, and note the next due time.  Raises PortError, SqlErrors."""
         schedule = claim.row
         if schedule.due_ms > self._clock.wall_ms():
@@ -102,18 +102,16 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         await claim.change(lambda stored: fields | next_due if stored.due_ms == schedule.due_ms else fields)
 
     async def _attempt(
-        self, claim: Claim[BackupSchedule], schedule: BackupSchedule, folder: str, due: datetime, *, is_full: bool
+        self, claim: JobClaim[BackupSchedule], schedule: BackupSchedule, folder: str, due: datetime, *, is_full: bool
     ) -> tuple[str, bool, Timestamp]:
         """Make the backup, unless it is there.  Return why that failed, or "", whether not to try again, and its timestamp."""
         place = inside(schedule.place, folder)
         what = f"schedule {schedule.name}: {'full' if is_full else 'incremental'} backup into {without_passwords(place)}"
         try:
-            made = await self._made_before(schedule, f"SHOW BACKUP {quoted_text(place)}{schedule.options}", due, is_full=is_full)
+            made = await self._made_before(claim, schedule, f"SHOW BACKUP {quoted_text(place)}{schedule.options}", due, is_full=is_full)
             if made is None:
-                # From here on, the lock on the directory guards each write.
-                await claim.confirm()
                 kind = "" if is_full else " INCREMENTAL"
-                result = await self._run(schedule, f"BACKUP {schedule.subject} INTO {quoted_text(place)}{kind}{schedule.options}")
+                result = await self._run(claim, schedule, f"BACKUP {schedule.subject} INTO {quoted_text(place)}{kind}{schedule.options}")
                 made = _last_time(result)
                 what += "".join(f" ({notice})" for notice in result.notices)
         except SqlError as error:
@@ -123,10 +121,12 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         self._events.record("backup", SYSTEM_RANGE, what)
         return "", True, from_milliseconds(max(round(made.timestamp() * 1000) - 1, 0))
 
-    async def _made_before(self, schedule: BackupSchedule, show: str, due: datetime, *, is_full: bool) -> datetime | None:
+    async def _made_before(
+        self, claim: JobClaim[BackupSchedule], schedule: BackupSchedule, show: str, due: datetime, *, is_full: bool
+    ) -> datetime | None:
         """Return the time of the backup for this due time, if a node that died has completed it.  Raises PortError, SqlErrors."""
         try:
-            shown = await self._run(schedule, show)
+            shown = await self._run(claim, schedule, show)
         except SqlError as error:
             if error.sqlstate == UNDEFINED_FILE:
                 return None
@@ -134,17 +134,17 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         made = _last_time(shown)
         return made if (is_full and _is_of(schedule, shown)) or (not is_full and made >= due) else None
 
-    async def _run(self, schedule: BackupSchedule, sql: str) -> Result:
+    async def _run(self, claim: JobClaim[BackupSchedule], schedule: BackupSchedule, sql: str) -> Result:
         """Run a statement with the rights that the schedule's owner has now."""
-        catalog = await self._services.catalogs.acquire()
+        catalog = await claim.services.catalogs.acquire()
         try:
             owner = catalog.role_by_id(schedule.owner_id)
         finally:
-            self._services.catalogs.release(catalog.edition)
+            claim.services.catalogs.release(catalog.edition)
         if owner is None:
             raise UndefinedObjectError("the owner of the schedule was dropped")
         session = SessionState(database=schedule.database, user=owner.name)
-        return await self._executor.run(session, self._executor.prepare(sql)[0], ())
+        return await claim.executor.run(session, claim.executor.prepare(sql)[0], ())
 
 
 def _is_of(schedule: BackupSchedule, shown: Result) -> bool:

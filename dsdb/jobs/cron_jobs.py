@@ -4,7 +4,7 @@
 
 Invariants:
 - A run starts at most once: its command starts only after the claim's owner has stored the next due time.
-- Runs of one job never overlap.  Their sessions hold a lock, so a node that was paused or cut off commits nothing after the next start.
+- Runs of one job never overlap.  Their sessions hold a lock, and a run that has lost its claim commits nothing.
 - A run that does not record its end leaves `is_unfinished` set, and the next owner marks it as failed.
 - A job runs only as the role that had its user's name when it became active.
 - Several times that were missed have one run together.
@@ -22,20 +22,23 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog, pause_after
 from dsdb.sql.catalog.code.extensions import CRON_LAUNCHES, CRON_ZONE, PG_CRON, fixed_extension
-from dsdb.sql.catalog.jobs.claims import Claim, Fields
+from dsdb.sql.catalog.jobs.claims import Fields
 from dsdb.sql.errors import CannotConnectNowError, InvalidAuthorizationError, ObjectNotInStateError, QueryCanceledError, SqlError
 from dsdb.sql.locks.lock_rows import name_lock
 from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.locks.waits import ask_for, wait_granted
 from dsdb.sql.session.settings.kinds import SETTINGS
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.types.times.time_zone import UTC, named_zone
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -52,7 +55,7 @@ CHANGES_MAX = 500
 """Rows that follow `cron.job` in one step."""
 PRUNE_RUNS = 100
 """Runs of a database after which its old ones are deleted."""
-RunCommand: TypeAlias = Callable[[str, str, str, Callable[[SessionState], Awaitable[None]]], Awaitable[str | SqlError]]
+RunCommand: TypeAlias = Callable[[StatementExecutor, str, str, str, Callable[[SessionState], Awaitable[None]]], Awaitable[str | SqlError]]
 """`dsdb.session.scheduled.run_scheduled` for this node."""
 
 
@@ -120,15 +123,16 @@ class CronJobs(JobRunner[CronJob]):
 
     def __init__(
         self,
-        services: Services,
-        executor: StatementExecutor,
+        services: StatementServices,
+        planner: StatementPlanner,
         run_command: RunCommand,
         clock: Clock,
         is_leader: Callable[[], bool],
         tasks: BackgroundTasks,
     ) -> None:
-        super().__init__(services, clock, is_leader, tasks)
-        self._executor, self._run_command = executor, run_command
+        super().__init__(services, planner, clock, is_leader, tasks)
+        self._executor = StatementExecutor(services, planner)
+        self._run_command = run_command
         self._installed: Mapping[int, _Installation] = {}
         """By the id of the extension, as of the catalogue of `_version`."""
         self._version = 0
@@ -210,26 +214,27 @@ class CronJobs(JobRunner[CronJob]):
     def is_due(self, row: CronJob) -> bool:
         """Tell whether a job has work, and this node has room for it."""
         has_room = len(self._running) < RUNS_MAX and not self._services.is_leaving
-        return has_room and row.extension_id in self._installed and (row.is_unfinished or self._is_time(row))
+        return has_room and row.extension_id in self._installed and (row.is_unfinished or self._is_time(row, self._services))
 
-    def _is_time(self, row: CronJob) -> bool:
+    def _is_time(self, row: CronJob, services: Services) -> bool:
         if runs_at_start(row.schedule):
-            return row.due_ms < self._services.started_us // 1000 <= self._clock.wall_ms()
+            return row.due_ms < services.started_us // 1000 <= self._clock.wall_ms()
         return bool(row.schedule) and row.due_ms <= self._clock.wall_ms()
 
-    async def work(self, claim: Claim[CronJob]) -> None:
+    async def work(self, claim: JobClaim[CronJob]) -> None:
         """Mark an interrupted run as failed, and run the job if it is due.  Raises PortError, SqlErrors."""
         job, run_id = claim.row, 0
         if (place := self._installed.get(job.extension_id)) is None:
             return
-        tables = CronTables(self._executor, place.database, job.extension_id)
+        tables = CronTables(claim.executor, place.database, job.extension_id)
         if job.is_unfinished and await tables.fail_unfinished(job.job_id):
             self._note_failure(job, place, "interrupted")
         has_room = list(self._running).index(job.key) < RUNS_MAX  # jobs are adopted regardless of the limit
-        if has_room and self._is_time(job) and (found := await tables.command(job.job_id, job.schedule, job.user)) is not None:
+        is_time = self._is_time(job, claim.services)
+        if has_room and is_time and (found := await tables.command(job.job_id, job.schedule, job.user)) is not None:
             await claim.store(is_unfinished=True)
             is_foreign = any(each.database == found[0] != place.database for each in self._installed.values())
-            run = _Run(claim, job, *found, tables, self._services, self._clock)
+            run = _Run(claim, job, *found, tables, self._clock)
             run_id = await run.run(_refuse if is_foreign else self._run_command)
             if isinstance(run.outcome, SqlError):
                 self._note_failure(job, place, run.outcome.message)
@@ -256,7 +261,7 @@ def _role_id(user: str, services: Services) -> int | None:
     return None if catalog is None or (role := catalog.role(user)) is None else role.role_id
 
 
-async def _refuse(user: str, database: str, *_: object) -> SqlError:
+async def _refuse(executor: StatementExecutor, user: str, database: str, *_: object) -> SqlError:
     """Stand in for a run in a database with its own jobs.  Otherwise a copy of that database would run them there a second time."""
     return ObjectNotInStateError(f'database "{database}" has pg_cron itself, so its jobs must be scheduled there')
 
@@ -264,11 +269,9 @@ async def _refuse(user: str, database: str, *_: object) -> SqlError:
 class _Run:
     """One run of a job.  job: its row when the run was found due."""
 
-    def __init__(
-        self, claim: Claim[CronJob], job: CronJob, database: str, command: str, tables: "CronTables", services: Services, clock: Clock
-    ) -> None:
+    def __init__(self, claim: JobClaim[CronJob], job: CronJob, database: str, command: str, tables: "CronTables", clock: Clock) -> None:
         self._claim, self._job, self._database, self._command = claim, job, database, command
-        self._tables, self._services, self._clock = tables, services, clock
+        self._tables, self._services, self._clock = tables, claim.services, clock
         self._run_id = 0
         """Its id in the history; 0 before it is there."""
         self.outcome: str | SqlError = QueryCanceledError("job canceled")
@@ -279,7 +282,7 @@ class _Run:
         job = self._job
 
         async def in_session() -> None:
-            self.outcome = await run_command(job.user, self._database, self._command, self._begin)
+            self.outcome = await run_command(self._claim.executor, job.user, self._database, self._command, self._begin)
 
         def cancel_if_removed(stored: CronJob) -> Fields:
             if not stored.schedule:
@@ -307,7 +310,6 @@ class _Run:
         try:
             await self._lock(session)
             await self._record_start(session.pid)
-            await self._claim.confirm()  # the lock stops only commits, and a command may also write files
         except (PortError, SqlError) as error:
             raise CannotConnectNowError(f"the run could not start: {error}") from error
 
@@ -318,7 +320,7 @@ class _Run:
 
     async def _record_start(self, pid: int | None) -> None:
         # In this order, a node that dies in between leaves a failed run and a due job, so no time is skipped without a trace.
-        self._run_id = await self._tables.add_run(self._job.job_id, pid, self._job.user, self._database, self._command, self._claim.check)
+        self._run_id = await self._tables.add_run(self._job.job_id, pid, self._job.user, self._database, self._command)
         await self._claim.change(self._next_time)
 
     def _next_time(self, stored: CronJob) -> Fields:

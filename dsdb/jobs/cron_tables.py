@@ -6,14 +6,13 @@ Invariants:
 - Only the owner of a job's claim adds a run, so the node that adopts the job finds every unfinished one.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, TypeAlias
+from typing import Any
 
 import trio
 
 from dsdb.sql.errors import SerializationError, UndefinedObjectError
-from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
@@ -27,7 +26,6 @@ PRUNED_RUNS_MAX = 1_000
 INTERRUPTED = "interrupted: its node stopped or lost the cluster, and the command may have committed"
 TRIES = 5
 """Attempts at a transaction that has conflicts."""
-_Check: TypeAlias = Callable[[Transaction], Awaitable[None]]
 _SETTINGS = {"search_path": "pg_catalog", "lock_timeout": "2s"}
 _END = "UPDATE cron.job_run_details SET status = $2, return_message = $3, end_time = now() WHERE status = 'running' AND "
 
@@ -51,11 +49,11 @@ class CronTables:
         """Deactivate a job, unless it has got another user."""
         await self._run("UPDATE cron.job SET active = false WHERE jobid = $1 AND username = $2", job_id, user)
 
-    async def add_run(self, job_id: int, pid: int | None, user: str, database: str, command: str, check: _Check) -> int:
-        """Record the start of a run, and return its id.  check: confirms the claim in the same transaction, and may raise PortError."""
+    async def add_run(self, job_id: int, pid: int | None, user: str, database: str, command: str) -> int:
+        """Record the start of a run, and return its id."""
         sql = """INSERT INTO cron.job_run_details (jobid, job_pid, username, database, command, status, start_time)
             VALUES ($1, $2, $3, $4, $5, 'running', now()) RETURNING runid"""
-        [(run_id,)] = await self._run(sql, job_id, pid, user, database, command, check=check)
+        [(run_id,)] = await self._run(sql, job_id, pid, user, database, command)
         return int(run_id)
 
     async def end_run(self, run_id: int, status: str, message: str) -> None:
@@ -77,39 +75,36 @@ class CronTables:
             old = f"SELECT runid FROM cron.job_run_details WHERE runid <= $1 AND status <> 'running' ORDER BY 1 LIMIT {PRUNED_RUNS_MAX}"
             await self._run(f"DELETE FROM cron.job_run_details WHERE runid <= $1 AND runid IN ({old})", newest_run_id - HISTORY_RUNS_MAX)
 
-    async def _run(self, sql: str, *values: object, check: _Check | None = None) -> list[Any]:
+    async def _run(self, sql: str, *values: object) -> list[Any]:
         for _ in range(TRIES - 1):
             with suppress(SerializationError):
-                return await self._attempt(sql, values, check)
-        return await self._attempt(sql, values, check)
+                return await self._attempt(sql, values)
+        return await self._attempt(sql, values)
 
-    async def _attempt(self, sql: str, values: Sequence[object], check: _Check | None) -> list[Any]:
+    async def _attempt(self, sql: str, values: Sequence[object]) -> list[Any]:
         session = SessionState(database=self._database)
         for name, value in _SETTINGS.items():
             session.begin_with(name, value, "client")
         try:
             await self._run_in(session, "BEGIN ISOLATION LEVEL SERIALIZABLE")
             await self._run_in(session, "SELECT oid FROM pg_namespace WHERE nspname = 'cron'")  # the transaction gets its catalogue
-            self._checked_txn(session)
+            self._check_names(session)
             rows = await self._run_in(session, sql, *values)
-            txn = self._checked_txn(session)
-            if check is not None:
-                await check(txn)
+            self._check_names(session)
             await self._run_in(session, "COMMIT")
             return rows
         finally:
             with trio.CancelScope(shield=True):
                 await self._executor.end(session)
 
-    def _checked_txn(self, session: SessionState) -> Transaction:
-        """Return the open transaction if the names of the tables mean those of the extension in its catalogue."""
+    def _check_names(self, session: SessionState) -> None:
+        """Check that the names of the tables mean those of the extension in the catalogue of the open transaction."""
         assert session.transaction is not None, "it has begun"
         session.transaction.journal.close()  # a replay would repeat the statements without the checks
         catalog = session.transaction.catalog
         database, extension = (None, None) if catalog is None else (catalog.database(self._database), catalog.member(self._extension_id))
         if database is None or extension is None or extension.database_id != database.database_id:
             raise UndefinedObjectError(f'database "{self._database}" no longer has this extension pg_cron')
-        return session.transaction.txn
 
     async def _run_in(self, session: SessionState, sql: str, *values: object) -> list[Any]:
         parameters = [Parameter(UNKNOWN, None if value is None else str(value)) for value in values]

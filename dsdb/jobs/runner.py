@@ -5,6 +5,7 @@
 
 Invariants:
 - A job has at most one owner, and a node that has lost its claim stops (`dsdb.sql.catalog.jobs.claims`).
+- `work` reaches transactions, sessions and sinks only through its claim (`job_claim`).  A house rule checks that.
 - The job of a dead node is adopted: the node that leads the system range takes it once it has seen no new heartbeat for `silent_s` by its
   own clock, or if `is_gone` says so.  If that range moves, jobs go on where they are.
 - A node that stops releases its jobs.  So does one that is being drained or removed, once another node leads the system range.
@@ -22,10 +23,12 @@ import trio
 from dsdb.env import Clock
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.sql.catalog.jobs.claims import Claim, Fields, R
+from dsdb.jobs.job_claim import JobClaim
+from dsdb.sql.catalog.jobs.claims import Fields, R
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, Transaction
-from dsdb.sql.session.context.services import Services
+from dsdb.sql.session.context.execution import StatementServices
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 log = logging.getLogger("dsdb.jobs")
@@ -76,13 +79,17 @@ class JobRunner(abc.ABC, Generic[R]):
     statements_start_jobs = False
     """Whether statements own new jobs.  Then a row that names this node may be live, and a job moves only after silence."""
 
-    def __init__(self, services: Services, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks) -> None:
+    def __init__(
+        self, services: StatementServices, planner: StatementPlanner, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks
+    ) -> None:
         self._services = services
+        """For listing the jobs, and never for their work."""
+        self._planner = planner
         self._clock = clock
         self._is_leader = is_leader
         self._tasks = tasks
         self._detector = FailureDetector[bytes]()
-        self._running: dict[bytes, Claim[R]] = {}
+        self._running: dict[bytes, JobClaim[R]] = {}
         """The jobs that run at this node, by key."""
         self._job_ended = trio.Event()
         self._is_stopped = False
@@ -110,7 +117,7 @@ class JobRunner(abc.ABC, Generic[R]):
         return {}
 
     @abc.abstractmethod
-    async def work(self, claim: Claim[R]) -> None:
+    async def work(self, claim: JobClaim[R]) -> None:
         """Do a job that this node has taken.  One that was adopted from a dead node need not be due.  Raises PortError, SqlError."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -151,11 +158,11 @@ class JobRunner(abc.ABC, Generic[R]):
         has_restarted = row.node_id == self._services.catalogs.node_id and not self.statements_start_jobs
         return has_restarted or silence_s >= self.silent_s or self.is_gone(row.node_id, silence_s)
 
-    def _new_claim(self, row: R) -> Claim[R]:
-        claim = self._running[row.key] = Claim(row, self._services.catalogs.node_id, self._services.begin)
+    def _new_claim(self, row: R) -> JobClaim[R]:
+        claim = self._running[row.key] = JobClaim(row, self._services, self._planner)
         return claim
 
-    async def _run_job(self, claim: Claim[R]) -> None:
+    async def _run_job(self, claim: JobClaim[R]) -> None:
         try:
             with claim.scope:
                 async with trio.open_nursery() as nursery:

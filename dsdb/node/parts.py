@@ -514,11 +514,11 @@ class NodeParts:
         self.leases.users = CatalogUsers(services)
         self.executor: StatementExecutor = StatementExecutor(services, planner)
         leads, limits = partial(self.store.holds_lease, SYSTEM_RANGE), limits_of_node(self._config.query_bytes)
-        self.schema_changes = SchemaChanges(services, self._clock, leads, self.tasks)
-        self.change_feeds = ChangeFeeds(services, self._clock, leads, self.tasks)
-        self.schedules = BackupSchedules(services, self.executor, self._clock, leads, self.tasks, self.events)
-        self.subscriptions = Subscriptions(services, self.executor, publishers, self._clock, leads, self.tasks, self.leases.absent_nodes)
-        self.row_ttl = RowTtlJobs(services, self.executor, self._clock, leads, self.tasks)
+        self.schema_changes = SchemaChanges(services, planner, self._clock, leads, self.tasks)
+        self.change_feeds = ChangeFeeds(services, planner, self._clock, leads, self.tasks)
+        self.schedules = BackupSchedules(services, planner, self._clock, leads, self.tasks, self.events)
+        self.subscriptions = Subscriptions(services, planner, publishers, self._clock, leads, self.tasks, self.leases.absent_nodes)
+        self.row_ttl = RowTtlJobs(services, planner, self._clock, leads, self.tasks)
         self.released_keys = ReleasedKeys(services, leads, self._former_format)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(
@@ -535,7 +535,7 @@ class NodeParts:
         self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
         self.sessions.publisher = services
-        self.cron_jobs = CronJobs(services, self.executor, partial(run_scheduled, self.sessions), self._clock, leads, self.tasks)
+        self.cron_jobs = CronJobs(services, planner, partial(run_scheduled, self.sessions), self._clock, leads, self.tasks)
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:
         """Start the tasks of all parts, from the lowest layer up.  run_store: runs `Store.run`."""

@@ -17,20 +17,27 @@ from dsdb.sql.parse.session.transactions import TransactionStatement, Verb
 from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.plurals import counted
 
 
 async def run_scheduled(
-    server: SessionServer, user: str, database: str, text: str, before: Callable[[SessionState], Awaitable[None]]
+    server: SessionServer,
+    executor: StatementExecutor,
+    user: str,
+    database: str,
+    text: str,
+    before: Callable[[SessionState], Awaitable[None]],
 ) -> str | SqlError:
     """Run a text, and return a summary of its last result, or its error.  before: runs after the log-in, and may raise SqlErrors.
 
-    Call it in a task of its own, which gets the session's memory account.
+    executor: that of the job's claim.  Call it in a task of its own, which gets the session's memory account.
     """
     try:
         session = await server.open(user=user, database=database, settings={"application_name": "pg_cron"})
     except SqlError as error:
         return error
+    session.executor = executor
     try:
         with session.scope:
             try:

@@ -101,6 +101,8 @@ class TransactionFactory:
         if (replicas := self._replicas) is None or not replicas.follows(None) or not isinstance(unused, KvTransaction):
             record.pause = PAUSE_RUNS_MAX
             return None
+        if unused.guard is not None:
+            return None  # the leaseholder chooses the timestamp of a speculative commit
         fields = self._services, unused._sender, unused.attempt, None, unused._start_ts, unused._sample
         return SpeculativeTransaction(*fields, is_speculative=True, replicas=replicas, record=record, is_bound=is_bound)
 

@@ -435,9 +435,9 @@ class KvTransaction(TxnLockedReads, eq=False):
         return await self._commit_by(in_range) or await self._commit_staged(StagedRoute(plan, in_range.ts or MIN_TIMESTAMP))
 
     def _plan(self, deadline: Timestamp | None, reads: ReadSet, read_ts: Timestamp | None) -> CommitPlan:
-        writes, at_s = self._buffer.by_key, self._snapshot.taken_at_s
+        services, sender, writes, at_s = self._services, self._sender, self._buffer.by_key, self._snapshot.taken_at_s
         return CommitPlan(
-            self._services, self._sender, self.attempt, self.start_ts, writes, sorted(writes), self._locks, deadline, reads, read_ts, at_s
+            services, sender, self.attempt, self.start_ts, writes, sorted(writes), self._locks, deadline, reads, read_ts, at_s, self.guard
         )
 
     async def _at_one_timestamp(self, plan: CommitPlan, carried: Collection[bytes] = ()) -> CommitPlan:

@@ -17,7 +17,7 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.shortcuts import Shortcuts
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
-from dsdb.sql.ports.transactions import PortError
+from dsdb.sql.ports.transactions import CommitGuard, PortError
 from dsdb.sql.resources.memory_budget import BUFFER_SPARE, FREE_BYTES, Holding
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.buffer import WriteBuffer
@@ -73,6 +73,8 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Records the keys, if this transaction is sampled."""
     has_size_limit: bool = True
     """Whether `TxnLimits.transaction_bytes_max` holds."""
+    guard: CommitGuard | None = None
+    """May refuse each try of the commit."""
     _buffer: WriteBuffer = msgspec.field(default_factory=WriteBuffer)
     _flushed: FlushedWrites | None = None
     """Intents written before the commit, if any."""

@@ -60,6 +60,7 @@ from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, Ser
 from dsdb.sql.notice import Notice
 from dsdb.sql.ports.transactions import (
     CommitDisturbedError,
+    CommitGuard,
     DeadlineExceededError,
     Isolation,
     PortError,
@@ -143,6 +144,8 @@ class CatalogLeases(NodeLease):
         self._format_of_texts, self._on_format = format_of_texts, on_format
         self._notify, self.absent_nodes, self._is_only_node = notify, absent_nodes, is_only_node
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
+        self.commit_guard: CommitGuard | None = None
+        """The guard of changes.  Only the overlay that a job gets has one (`dsdb.jobs.job_claim`)."""
         self.barrier_waits = 0
         """Statements that wait for a barred table now."""
         self._drained = 0
@@ -233,6 +236,7 @@ class CatalogLeases(NodeLease):
         were added to `taken`, for the next try.
         """
         txn = self._begin()
+        txn.guard = self.commit_guard
         ids: list[int] = []
 
         async def new_id() -> int:

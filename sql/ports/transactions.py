@@ -36,6 +36,8 @@ T = TypeVar("T")
 
 KeyParts: TypeAlias = AsyncGenerator[Sequence[bytes], None]
 """Ascending keys, some thousands at a time.  The receiver closes it."""
+CommitGuard: TypeAlias = Callable[[], Awaitable[object]]
+"""Runs before each try of a commit with writes, once its timestamp is issued.  It refuses the commit by raising PortError."""
 
 
 class RowWait(StrEnum):
@@ -116,6 +118,8 @@ class Transaction(Protocol):
 
     has_size_limit: bool
     """True, unless it is reset before the first write.  Then it may write any number of bytes."""
+    guard: CommitGuard | None
+    """None, unless it is set before the first read or write.  The commit then lies below every timestamp that its last call has taken."""
     latch_until: float
     """A query whose first read comes before this time, by the node's clock, may do without a timestamp; 0 outside such a query."""
 

@@ -31,7 +31,8 @@ from confluent_kafka import KafkaError, KafkaException
 
 from dsdb.env import Address
 from dsdb.files import writing
-from dsdb.jobs.change_feeds import feed_run, http_sink, kafka_sink, sinks
+from dsdb.jobs import job_claim
+from dsdb.jobs.change_feeds import http_sink, kafka_sink, sinks
 from tests.jobs.test_row_ttl import run
 from tests.node import hosts as simulated
 from tests.node.hosts import Host, Hosts, has_replicas, until
@@ -110,7 +111,7 @@ class Outside:
         return {key: row for key, row in last.items() if row["_change"] != "delete"}
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
-        patch.setattr(feed_run, "trio", SimpleNamespace(**vars(trio) | {"to_thread": self}))
+        patch.setattr(job_claim, "trio", SimpleNamespace(**vars(trio) | {"to_thread": self}))
         patch.setattr(http.client, "HTTPConnection", lambda *_, **__: Connection(self))
         patch.setattr(confluent_kafka, "Producer", lambda settings: Producer(self, settings.get("transactional.id")))
         patch.setattr(writing, "_sync", self._sync)

@@ -102,7 +102,7 @@ def test_the_invariants_hold(fault: str, monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def ignore_lost_claims(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let a run go on although another node has adopted its job, as it does until its next heartbeat.  Then only the lock stops it."""
+    """Let a run go on although another node has adopted its job, as it does until its next heartbeat.  Then its commits must fail."""
 
     async def keep(claim: Claim, interval_s: float) -> None:
         await Heartbeat("job", lambda: claim._write(claim._is_own, claim.on_heartbeat), interval_s).run()
@@ -115,6 +115,8 @@ def test_planted_bugs_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
     next_time = _Run._next_time
     ignore_lost_claims(monkeypatch)
     monkeypatch.setattr(_Run, "_lock", nothing)
+    monkeypatch.setattr(Claim, "guard", nothing)
+    monkeypatch.setattr(Claim, "confirm", nothing)
     monkeypatch.setattr(_Run, "_next_time", lambda run, stored: {} if stored.node_id == 1 else next_time(run, stored))
     assert any({"at most once", "no overlap"} <= set(violations("pause", delay_s=delay_s)) for delay_s in PAUSE_DELAYS_S)
 

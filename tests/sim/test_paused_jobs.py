@@ -23,7 +23,7 @@ CRON_JOB = "CREATE EXTENSION pg_cron; SELECT cron.schedule('5 seconds', $$BACKUP
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("text", "owner", "step"),
-    [(SCHEDULE, BackupSchedules, "_made_before"), (CRON_JOB, _Run, "_record_start"), (SCHEDULE, Claim, "check")],
+    [(SCHEDULE, BackupSchedules, "_made_before"), (CRON_JOB, _Run, "_record_start"), (SCHEDULE, Claim, "guard")],
     ids=["a schedule", "scheduled SQL", "after the claim was read"],
 )
 def test_the_former_node_begins_no_backup(text: str, owner: type, step: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

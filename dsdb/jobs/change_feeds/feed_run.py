@@ -4,7 +4,7 @@
 
 Invariants:
 - At least once, never a gap: a step that fails is continued after the last piece that the sink has confirmed.
-- The feed confirms its claim before each request, file, or batch of messages.  So a node that was paused sends at most one of them late.
+- The claim is confirmed before each request, file, or batch of messages.  So a node that was paused sends at most one of them late.
 - A failure of the sink or of the cluster only delays the feed.  It ends as `failed` if a repetition cannot help.  The row says why.
 """
 
@@ -12,30 +12,26 @@ import itertools
 import logging
 import math
 from collections.abc import Iterator
-from contextlib import aclosing, closing
+from contextlib import aclosing
 
 import trio
 
-from dsdb.jobs.change_feeds.rounds import Effects, FeedStep, RefusedError, Rows, SinkError, first_step, next_step
+from dsdb.jobs.change_feeds.rounds import FeedStep, RefusedError, Rows, SinkError, first_step, next_step
 from dsdb.jobs.change_feeds.sinks import Sink, sink_of
+from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import WHY_CHARS_MAX
 from dsdb.sql.admin.destinations import feeds_beside
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedProgress, FeedState
-from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.errors import InvalidParameterError, SqlError, UndefinedTableError
 from dsdb.sql.history.table_changes import ChangedRows
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.transactions import PortError
-from dsdb.sql.session.context.services import Services
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 
 log = logging.getLogger("dsdb.jobs")
 
 RETRY_MIN_S, RETRY_MAX_S = 0.5, 15.0
 """Bounds of the back-off after a failed step."""
-CLOSE_S = 2.0
-"""Time limit for the end of a run."""
-_ENDED = object()
 _TOO_OLD = "The feed fell further behind than the cluster setting version_hold allows: create another one into an empty place."
 
 
@@ -78,9 +74,9 @@ def _part(rows: ChangedRows, begin: int, end: int) -> ChangedRows:
 class FeedRun:
     """One run of a changefeed."""
 
-    def __init__(self, claim: Claim[ChangeFeed], services: Services) -> None:
+    def __init__(self, claim: JobClaim[ChangeFeed]) -> None:
         self._claim = claim
-        self._services = services
+        self._services = claim.services
         self._resolved = claim.row.resolved
         """The sink has everything up to here.  The row follows, with the next heartbeat at the latest."""
         self._progress = claim.row.progress
@@ -99,8 +95,7 @@ class FeedRun:
             await self._send()
         finally:
             if self._sink is not None:
-                with trio.move_on_after(CLOSE_S, shield=True):
-                    await trio.to_thread.run_sync(self._sink.close, abandon_on_cancel=True)
+                await self._claim.close(self._sink.close)
             log.info("changefeed %s has ended here", self._claim.row.name)
 
     async def _send(self) -> None:
@@ -127,10 +122,8 @@ class FeedRun:
 
     async def _step(self) -> bool:
         """Send the next rounds.  Return whether more is known to follow."""
-        txn, feed = self._services.begin(), self._claim.row
-        # The feed sends no change that was committed after a PAUSE, ALTER or DROP.
-        await self._claim.check(txn)
-        now = await txn.read_timestamp()
+        # With this timestamp an idle feed also ends soon after a PAUSE, so that a RESUME need not wait for its heartbeat.
+        now, feed = await self._claim.guard(), self._claim.row
         if self._resolved != MIN_TIMESTAMP:
             begun = self._progress or FeedProgress(now)
             return await self._deliver(await next_step(self._services, feed.table_id, self._resolved, begun.now), begun) or begun.now < now
@@ -156,10 +149,10 @@ class FeedRun:
         for work in step.rounds:
             parts = [(number, rows) for rows, number in zip(work.rows, numbers) if number >= begun.part]
             if parts:
-                await self._perform(sink.begin(work, begun.files if parts[0][0] == begun.part else 0))
+                await self._claim.perform(sink.begin(work, begun.files if parts[0][0] == begun.part else 0))
                 for number, rows in parts:
                     await self._send_part(sink, rows, begun if number == begun.part else FeedProgress(begun.now, number))
-                await self._perform(sink.end())
+                await self._claim.perform(sink.end())
                 self._advance(self._resolved, FeedProgress(begun.now, parts[-1][0] + 1))
         self._advance(step.until, None)
         if self._rows != self._claim.row.rows or self._claim.row.why:
@@ -172,17 +165,11 @@ class FeedRun:
             async for batch in batches:
                 for piece in cutter.cut(batch):
                     if isinstance(piece, bytes):
-                        await self._perform(sink.flush())
+                        await self._claim.perform(sink.flush())
                         self._advance(self._resolved, FeedProgress(begun.now, begun.part, piece, sink.files))
                     else:
-                        await self._perform(sink.write(piece))
+                        await self._claim.perform(sink.write(piece))
                         self._unconfirmed += piece.batch.num_rows
-
-    async def _perform(self, effects: Effects) -> None:
-        """Do the work of a sink in worker threads, and confirm the claim before each of its effects."""
-        with closing(effects):
-            while await trio.to_thread.run_sync(next, effects, _ENDED) is not _ENDED:
-                await self._claim.confirm()
 
     def _advance(self, resolved: Timestamp, progress: FeedProgress | None) -> None:
         """Note how far the sink is, once it has confirmed all rows."""

@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
+from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
-from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
@@ -27,10 +27,10 @@ class ChangeFeeds(JobRunner[ChangeFeed]):
         """Tell whether a feed is neither paused nor failed."""
         return row.state is FeedState.RUNNING
 
-    async def work(self, claim: Claim[ChangeFeed]) -> None:
+    async def work(self, claim: JobClaim[ChangeFeed]) -> None:
         """Run a feed."""
         if self.is_due(claim.row):
-            await FeedRun(claim, self._services).run()
+            await FeedRun(claim).run()
 
 
 async def feed_jobs(txn: Transaction) -> list[JobInfo]:

@@ -21,7 +21,8 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.jobs.change_feeds.json_rows import JsonRows, json_rows, too_large
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, QUIET_S, Effects, Round, SinkError
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, QUIET_S, Round, SinkError
+from dsdb.jobs.job_claim import Effects
 from dsdb.sql.admin.destinations import http_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.history.table_changes import ChangedRows

@@ -22,7 +22,8 @@ from typing import Any
 import msgspec
 
 from dsdb.jobs.change_feeds.json_rows import json_rows, too_large
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, QUIET_S, Effects, RefusedError, Round, SinkError
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, QUIET_S, RefusedError, Round, SinkError
+from dsdb.jobs.job_claim import Effects
 from dsdb.sql.admin.destinations import KafkaPlace, check_kafka_client, kafka_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.errors import SqlError

@@ -10,7 +10,7 @@ Invariants:
 - The rounds follow from their two timestamps alone, so a step that failed can be continued in its middle.
 """
 
-from collections.abc import AsyncIterator, Callable, Generator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -30,8 +30,6 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, before
 
 Rows = Callable[[bytes], AsyncIterator[ChangedRows]]
 """Yields rows from a key on."""
-Effects = Generator[None, None, None]
-"""Work of a sink.  It yields before each effect outside the cluster, so that the feed can first confirm its claim."""
 QUIET_S = 10.0
 """Time between two resolved timestamps while nothing changes."""
 

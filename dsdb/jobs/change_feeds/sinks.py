@@ -28,7 +28,8 @@ from dsdb.files.options import FileOptions
 from dsdb.files.writing import PARTIAL, created, writer_of
 from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, Effects, RefusedError, Round, SinkError
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
+from dsdb.jobs.job_claim import Effects
 from dsdb.protocol.messages import Column
 from dsdb.sql.admin import feed_commands
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed

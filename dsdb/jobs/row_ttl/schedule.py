@@ -17,16 +17,16 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
-from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.ttl_jobs import TtlJob, put_ttl_job, ttl_jobs
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.session.context.services import Services
-from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.session.context.execution import StatementServices
+from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.text.names import quoted_name
 
 with deferrable_imports():
@@ -48,10 +48,9 @@ class RowTtlJobs(JobRunner[TtlJob]):
     kind = "TTL job"
 
     def __init__(
-        self, services: Services, executor: StatementExecutor, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks
+        self, services: StatementServices, planner: StatementPlanner, clock: Clock, is_leader: Callable[[], bool], tasks: BackgroundTasks
     ) -> None:
-        super().__init__(services, clock, is_leader, tasks)
-        self._executor = executor
+        super().__init__(services, planner, clock, is_leader, tasks)
         self._turns = trio.CapacityLimiter(RUNS_MAX)
         self._compared_version, self._compared_at = 0, clock.now()
         self._has_jobs = False
@@ -109,7 +108,7 @@ class RowTtlJobs(JobRunner[TtlJob]):
         """Tell whether the time for a run has come."""
         return row.due_ms <= self._clock.wall_ms() and not row.is_paused
 
-    async def work(self, claim: Claim[TtlJob]) -> None:
+    async def work(self, claim: JobClaim[TtlJob]) -> None:
         """Delete the expired rows, and note the result and the next due time.  Raises PortError, SqlErrors."""
         deleted = 0
 
@@ -121,7 +120,7 @@ class RowTtlJobs(JobRunner[TtlJob]):
 
         async with self._turns:
             await claim.store(began_ms=self._clock.wall_ms(), rows=0, why="")
-            why = await ExpiredRows(claim.row.table_id, self._services, self._executor, count).delete()
+            why = await ExpiredRows(claim.row.table_id, claim.services, claim.executor, count).delete()
         self.runs += 1
         self.runs_failed += bool(why)
         log.log(logging.WARNING if why else logging.INFO, "%s: %d expired rows were deleted%s", claim.row.name, deleted, why and f": {why}")

@@ -6,22 +6,22 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.postgres_client.publishers import PostgresPublishers
-from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.subscriptions import REPORT_S, Progress, Subscription, all_progress
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import PortError, Transaction
-from dsdb.sql.session.context.services import Services
-from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.session.context.execution import StatementServices
+from dsdb.sql.statements.planning import StatementPlanner
 
 with deferrable_imports():
     from dsdb.jobs.subscriptions.subscription_run import SubscriptionRun
 
 GONE_S = 4 * REPORT_S
-"""A node without a connection loses its subscriptions after this long without a report.  If it still runs, the epoch stops its commits."""
+"""A node without a connection loses its subscriptions after this long without a report.  If it still runs, it commits nothing more."""
 
 
 class Subscriptions(JobRunner[Subscription]):
@@ -31,16 +31,16 @@ class Subscriptions(JobRunner[Subscription]):
 
     def __init__(
         self,
-        services: Services,
-        executor: StatementExecutor,
+        services: StatementServices,
+        planner: StatementPlanner,
         publishers: PostgresPublishers,
         clock: Clock,
         is_leader: Callable[[], bool],
         tasks: BackgroundTasks,
         absent_nodes: Callable[[], Sequence[int]],
     ) -> None:
-        super().__init__(services, clock, is_leader, tasks)
-        self._executor, self._absent_nodes = executor, absent_nodes
+        super().__init__(services, planner, clock, is_leader, tasks)
+        self._absent_nodes = absent_nodes
         self._publishers = publishers
         self._progress: Sequence[Progress] = ()
 
@@ -72,9 +72,9 @@ class Subscriptions(JobRunner[Subscription]):
         """Tell whether a node has missed some reports, and has no connection to this one.  A node that is only slow keeps its work."""
         return silence_s >= GONE_S and node_id in self._absent_nodes()
 
-    async def work(self, claim: Claim[Subscription]) -> None:
+    async def work(self, claim: JobClaim[Subscription]) -> None:
         """Run a subscription."""
-        await SubscriptionRun(claim, self._services, self._executor, self._publishers).run()
+        await SubscriptionRun(claim, self._publishers).run()
 
 
 async def subscription_jobs(txn: Transaction) -> list[JobInfo]:

@@ -19,6 +19,7 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
+from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.subscriptions.applier import Applier, is_transient
 from dsdb.jobs.subscriptions.first_copy import copy_tables
 from dsdb.jobs.subscriptions.relations import UnknownTableError
@@ -26,7 +27,6 @@ from dsdb.jobs.subscriptions.target import SubscriberSession
 from dsdb.postgres_client.pgoutput import Relation
 from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublishers
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.migrations import migration_state_of
 from dsdb.sql.catalog.jobs.subscriptions import REPORT_S, Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
 from dsdb.sql.catalog.node_lease import retried
@@ -34,8 +34,6 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import CannotConnectNowError, InternalError, ObjectNotInStateError, SqlError
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.ports.transactions import PortError
-from dsdb.sql.session.context.services import Services
-from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.pg_lsn import lsn_text
 
@@ -91,8 +89,8 @@ class Lag:
 class SubscriptionRun:
     """One run of a subscription."""
 
-    def __init__(self, claim: Claim[Subscription], services: Services, executor: StatementExecutor, publishers: PostgresPublishers) -> None:
-        self._claim, self._services, self._executor, self._publishers = claim, services, executor, publishers
+    def __init__(self, claim: JobClaim[Subscription], publishers: PostgresPublishers) -> None:
+        self._claim, self._services, self._executor, self._publishers = claim, claim.services, claim.executor, publishers
         self._lag = Lag(claim.row.report.current_us)
         self._target: SubscriberSession | None = None
         self._applier: Applier | None = None
@@ -188,7 +186,6 @@ class SubscriptionRun:
 
         async def begin() -> Progress:
             txn = self._services.begin()
-            await self._claim.check(txn)
             found = await read_progress(txn, self._claim.row)
             origin = found.origin
             if slot_lsn > origin.lsn and not origin.has_new_slot:

@@ -8,7 +8,8 @@
 A `Route` builds the requests and reads their replies.  docs/internals/transactions.md has the routes, and timelines.
 
 Invariants:
-- A request that can commit at c leaves only after all conditions that it does not carry are refreshed up to c (rule 12).
+- A request that can commit at c leaves only after all conditions that it does not carry are refreshed up to c (rule 12),
+  and the transaction's guard has passed after c was issued.
 - The client hears that nothing was written only when no request of the attempt can commit it any more (rules 10, 17 and 51).
 - From the first request on, a cancellation waits: a commit that may have taken effect is never reported as cancelled.
 
@@ -28,7 +29,7 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import RecordReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import BumpReply, CommitReply, OutcomeReply, Reply, Request, Write
 from dsdb.ranges import FirstTry, SentCopies
-from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError, TransactionRetryError
+from dsdb.sql.ports.transactions import AmbiguousCommitError, CommitGuard, PortError, TransactionRetryError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
@@ -93,6 +94,8 @@ class CommitPlan(msgspec.Struct, frozen=True):
     """A timestamp of the attempt, at or above all its reads.  Every route but `NodeRoute` needs all conditions to hold there."""
     read_at_s: float = 0.0
     """When it was taken, by this node's clock."""
+    guard: CommitGuard | None = None
+    """A condition that no request can carry."""
 
     def meta(self, first_ts: Timestamp) -> TxnMeta:
         """Return what the requests of the commit say of the attempt."""
@@ -190,6 +193,9 @@ class Committer(msgspec.Struct, eq=False):
             assert route.ts is not None, "the leaseholder may choose the timestamp only if it validates all conditions"
             if await refresh(route.plan.sender, route.plan.attempt, reads, route.ts):
                 route.plan.services.counters.refreshes += 1
+        if route.plan.guard is not None:
+            assert route.ts is not None, "the guard must run after the timestamp was issued"
+            await route.plan.guard()
         self._become(IN_DOUBT)
         try:
             firsts = route.send()

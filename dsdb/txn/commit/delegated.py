@@ -118,12 +118,16 @@ class RangeRoute(DelegatedRoute, kw_only=True):
     @classmethod
     def of(cls, plan: CommitPlan, home: CachedRange | None) -> "RangeRoute | None":
         """Return the route if the range of the least written key has them all."""
+        if plan.guard is not None and plan.read_ts is None:
+            return None
         return None if home is None or plan.keys[-1] >= home.end_key else cls(plan, home=home, spans=plan.reads.all_spans())
 
     def carries_all(self) -> bool:
         """Tell whether the request can carry all conditions."""
         spans, home = self.spans, self.home
-        return not self.plan.reads.present and (not spans or (home.start_key <= spans[0].start and spans[-1].end <= home.end_key))
+        if self.plan.reads.present or self.plan.guard is not None:
+            return False
+        return not spans or (home.start_key <= spans[0].start and spans[-1].end <= home.end_key)
 
     async def prepare(self) -> ReadSet | None:
         """Divide the reads at the present bounds of the range."""
@@ -218,7 +222,9 @@ class NodeRoute(DelegatedRoute, kw_only=True):
 
     @classmethod
     def of(cls, plan: CommitPlan, size_bytes: int, replicas: FollowerLogs | None = None) -> "NodeRoute | None":
-        """Return the route; None if the transaction is too large, or too widely spread."""
+        """Return the route; None if the transaction is too large or too widely spread, or has a guard."""
+        if plan.guard is not None:
+            return None
         reads = plan.reads
         items = max(len(plan.keys), len(reads.keys) + len(reads.spans) + len(reads.present))
         if items > NODE_COMMIT_ITEMS_MAX or size_bytes > plan.services.limits.node_commit_bytes_max or reads.packed or plan.sender.room:

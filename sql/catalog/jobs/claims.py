@@ -5,17 +5,20 @@
 Invariants:
 - A job's row names at most one owner.  Each write of a claim reads the row in the same serializable transaction, and only its owner writes.
 - `take` succeeds only if owner and heartbeat are still those that the caller saw.  So of two nodes that adopt a job, one fails.
-- A former owner stops at its next write, `check` or `confirm`.  A job calls `confirm` before each effect outside the cluster.
-- A node may pause just after that, so one effect can still come late.  Each kind of job makes its effects safe against that: by the
-  version of the catalogue, an epoch, a lock, or timestamps by which the receiver drops them.
+- The owner is a run, not a node: the row must also have a heartbeat of this claim.  So a node may adopt a job from itself.
+- A transaction from `begin` commits at c only if the row has named this run at a timestamp above c.  So all commits of a run lie below
+  the write that ends its claim.  That read is not part of the transaction, so heartbeats never conflict with it.
+- A former owner stops at its next write, commit or `confirm`.
+- A node may pause just after `confirm`, so one effect outside the cluster can still come late.  Each sink is safe against that: by an
+  epoch, a lock, or timestamps by which the receiver drops it.
 
-Not here: when a job is adopted (`dsdb.jobs.runner`).
+Not here: when a job is adopted (`dsdb.jobs.runner`), and the sessions and sinks of a job (`dsdb.jobs.job_claim`).
 """
 
 import logging
 import math
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Generic, NoReturn, Protocol, TypeAlias, TypeVar
 
 import msgspec
 import trio
@@ -33,6 +36,10 @@ HOLD_S = 6.0
 
 Fields: TypeAlias = Mapping[str, object] | None
 """New values for fields of a job's row; None: do not write the row."""
+
+
+class ClaimLostError(PortError):
+    """The job is no longer this run's.  Only work that is shielded from its cancellation gets this error."""
 
 
 class Heartbeat:
@@ -88,7 +95,7 @@ R = TypeVar("R", bound=JobRow)
 class Claim(Generic[R]):
     """A node's claim on one job.  row: as it was last read or written.  Methods that read or write it raise PortError and SqlError."""
 
-    def __init__(self, row: R, node_id: int, begin: Callable[[], Transaction]) -> None:
+    def __init__(self, row: R, node_id: int, begin: Callable[..., Transaction]) -> None:
         self.row = row
         self.scope = trio.CancelScope()
         """Around the work.  It is cancelled when the job is no longer this node's."""
@@ -99,6 +106,8 @@ class Claim(Generic[R]):
         self._deferred: dict[str, object] = {}
         """Fields to write with the next change or heartbeat."""
         self._writing = trio.Lock()
+        self._sent_beats: set[Timestamp] = set()
+        """Of the writes since the last successful one.  One whose outcome is unknown may be in the row."""
         self._written_at = -math.inf
         """When the last successful write of the row began, by this node's clock."""
 
@@ -130,16 +139,24 @@ class Claim(Generic[R]):
         if not await self._write(self._is_own, fields_of):
             await self._cancel()
 
-    async def check(self, txn: Transaction) -> None:
-        """Cancel the work if the job is no longer this node's at the timestamp of a transaction."""
-        row = await self._read(txn)
+    def begin(self, **options: Any) -> Transaction:
+        """Begin a transaction that commits only while the job is this run's.  It must not write the job's row: `change` does that."""
+        txn = self._begin(**options)
+        txn.guard = self.guard
+        return txn
+
+    async def guard(self) -> Timestamp:
+        """Return a fresh timestamp at which the job is still this run's.  Otherwise cancel the work."""
+        txn = self._begin()
+        ts, row = await txn.read_timestamp(), await self._read(txn)
         if row is None or not self._is_own(row):
             await self._cancel()
+        return ts
 
     async def confirm(self) -> None:
         """Cancel the work unless the job is still this node's, and no other node is about to adopt it."""
         # The clock alone would miss an ALTER, and the sleep of a machine.  The read alone would miss a pause before its answer.
-        await self.check(self._begin())
+        await self.guard()
         while trio.current_time() - self._written_at > HOLD_S:
             await self.store()
 
@@ -148,11 +165,12 @@ class Claim(Generic[R]):
         await self._write(self._is_own, lambda _: {"node_id": 0})
 
     def _is_own(self, row: R) -> bool:
-        return row.node_id == self._node_id
+        return row.node_id == self._node_id and (row.beat <= self.row.beat or row.beat in self._sent_beats)
 
-    async def _cancel(self) -> None:
+    async def _cancel(self) -> NoReturn:
         self.scope.cancel()
         await trio.lowlevel.checkpoint()
+        raise ClaimLostError(f"the job {self.row.name} was altered or dropped, or another run has adopted it")
 
     async def _read(self, txn: Transaction) -> R | None:
         [stored] = await txn.get([self.row.key])
@@ -171,13 +189,14 @@ class Claim(Generic[R]):
                 deferred = dict(self._deferred)
                 changed = msgspec.structs.replace(stored, **{**deferred, **fields}, beat=await txn.read_timestamp())
                 txn.put(self.row.key, msgspec.msgpack.encode(changed))
+                self._sent_beats.add(changed.beat)
                 try:
                     await txn.commit()
                 except TransactionRetryError:
                     if not left:
                         raise
                     continue
-                self.row, self._written_at = changed, began_at
+                self.row, self._written_at, self._sent_beats = changed, began_at, set()
                 self._deferred = {name: value for name, value in self._deferred.items() if (name, value) not in deferred.items()}
                 return True
         raise AssertionError("the last attempt returns or raises")
