@@ -124,7 +124,7 @@ class SimNetwork:
         for wait_s in SYN_RETRIES_S:
             listener = self._listeners.get(address)
             how = None if listener is None else self._breaks.get(frozenset((source, listener.owner)))
-            if (listener is None and address not in self._silent) or how == "rejected":
+            if (address not in self._silent if listener is None else listener.is_closed) or how == "rejected":
                 raise ConnectionRefusedError(111, "Connection refused")
             if how == "stalled":
                 break
@@ -285,11 +285,13 @@ class SimListener:
         self.owner = owner
         self.address = address
         self._send, self._receive = trio.open_memory_channel[SimStream](math.inf)
+        self.is_closed = False
 
     def offer(self, stream: SimStream) -> None:
         self._send.send_nowait(stream)
 
     def close(self) -> None:
+        self.is_closed = True
         self._send.close()
 
     async def accept(self) -> SimStream:
@@ -299,7 +301,7 @@ class SimListener:
             raise trio.ClosedResourceError from None
 
     async def aclose(self) -> None:
-        self._send.close()
+        self.close()
         self._receive.close()
 
 

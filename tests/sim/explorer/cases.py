@@ -135,14 +135,16 @@ class _Run:
         striker, case = Striker(cluster, self._subject), self._case
         self.steps.begin(cluster, case and (case.step, partial(FAULTS[case.fault].strike, striker)))
         async with trio.open_nursery() as nursery:
-            if case is not None:
-                nursery.start_soon(self._probe_after, striker, cluster)
+            # Also without a case, because each task changes the order of the others.
+            nursery.start_soon(self._probe_after, striker, cluster)
             await _within(OPERATION_S, "the operation does not end", self._subject.operate(cluster))
             await trio.sleep(self._subject.lingers_s)
             self.steps.end()
-            if case is not None and not striker.has_begun:
+            if case is None:
+                nursery.cancel_scope.cancel()
+            elif not striker.has_begun:
                 raise StepNotReached(str(case))
-            if case is not None:
+            else:
                 await _within(OPERATION_S, "the rival does not end", striker.rival_ended.wait())
         cluster.operator.close()
 

@@ -79,7 +79,7 @@ class Decommission(RangeChange):
     """The node that leads all ranges leaves the cluster."""
 
     name = "decommission"
-    statement = "ALTER NODE 1 SET STATE decommissioning"
+    statement, refusals = "ALTER NODE 1 SET STATE decommissioning", ("22023",)
     is_done = "SELECT state = 'decommissioned' FROM system.nodes WHERE node_id = 1"
 
     async def set_up(self, cluster: Cluster) -> None:
