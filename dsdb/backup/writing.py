@@ -58,6 +58,7 @@ from dsdb.sql.errors import (
     ObjectNotInStateError,
     SqlError,
     UndefinedObjectError,
+    UnknownOutcomeError,
     WrongObjectTypeError,
 )
 from dsdb.sql.history.as_of import past_timestamp
@@ -351,9 +352,26 @@ class Backup:
             raise DataCorruptedError(f"the backup in {self._folder.name} is not complete: {'; '.join(missing[:5])}")
         if self._folder.key is None:
             await in_thread(self._folder.write, SCHEMA, self._schema.encode())
-        await in_thread(write_manifest, self._folder, MANIFEST, whole)
-        await in_thread(self._folder.tidy, UNFINISHED)
+        await self._commit(self._folder, whole)
         return whole
+
+    async def _commit(self, folder: BackupFolder, saved: Manifest) -> None:
+        """Write the manifest, with which a backup exists.  From then on, the client must not hear that the statement has failed."""
+        is_own = self._whole is None
+        try:
+            await in_thread(write_manifest, folder, MANIFEST, saved)
+        except SqlError as error:
+            # A local file gets its name before its directory is synced.
+            with trio.CancelScope(shield=True):
+                is_there = is_own and not folder.location().is_object and await in_thread(folder.has, MANIFEST)
+            if is_there:
+                message = f"the backup in {folder.name} is complete, but may not be durable: {error.message}"
+                raise UnknownOutcomeError(message, hint="Check the disk, and then the backup.") from error
+            raise
+        if is_own:
+            self._execution.session.note_commit()
+        with trio.CancelScope(shield=True), suppress(SqlError):
+            await in_thread(folder.tidy, UNFINISHED)
 
     def _with_files(self, planned: Manifest) -> Manifest:
         return msgspec.structs.replace(planned, tables=tuple(map(self._as_written, planned.tables)))

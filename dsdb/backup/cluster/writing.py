@@ -146,8 +146,7 @@ class ClusterBackup(Backup):
             for database in cluster.databases:
                 written += await self._write_or_mark(database, ends.get(database.directory), planned.timestamp, ParentBackup(job, catalog))
             saved = _replace(planned, cluster=_replace(cluster, databases=tuple(written)))
-            await in_thread(write_manifest, folder, MANIFEST, saved)
-            await in_thread(folder.tidy, UNFINISHED)
+            await self._commit(folder, saved)
             return saved
 
     async def _write_or_mark(
