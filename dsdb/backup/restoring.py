@@ -7,6 +7,7 @@ The indexes of a large table are loaded after its rows.
 
 Invariants:
 - A database appears under its name only when it is complete.  A failed run drops the incomplete database, or else the next run does.
+- Of two runs for one database, the later one goes on.  The earlier one neither writes to the later one's database, nor drops it.
 - Nothing is overwritten: a table, or a database with anything in it, is an error if it exists.
 - Each file is compared with its checksum, and the rows with their number, before they count.
 - Rows are stored as they were, but for `unicode_keys`.  Only index entries are computed; no default, constraint or policy is evaluated.
@@ -49,7 +50,8 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
-from dsdb.sql.ddl.core.checks import check_changes
+from dsdb.sql.ddl.core.checks import check_changes, checked
+from dsdb.sql.ddl.databases import add_database
 from dsdb.sql.ddl.tables.online.chunks import OnlineChunks, TxnBlockChunks
 from dsdb.sql.ddl.tables.online.index_backfill import load_index
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
@@ -64,9 +66,11 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.execute.writes.bulk_changes import open_changes
+from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.placement_constraints import PlacedObject
+from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.routines.python.trust import check_restored
 from dsdb.sql.sequences.counting import counting_of
 from dsdb.sql.session.commands.sequences import set_sequence
@@ -130,6 +134,8 @@ class Restore:
         self.tablespace_ids: Mapping[int, int] = {}
         """New ids, by old ones, of the tablespaces that a restore of the cluster will publish."""
         self._new_ids: dict[int, int] = {}
+        self._database_id = 0
+        """Of the incomplete database that this run has created."""
         self._oids = NewOids({})
         self.notices: list[Notice] = []
         self.database = ""
@@ -223,10 +229,9 @@ class Restore:
         """Make the database under its marked name, and yield a session in it.  Drop it if anything fails.  Raises SqlErrors."""
         made = self.database + MARK
         outer = InternalSession(self._execution, self._execution.session.database)
-        drop = f"DROP DATABASE IF EXISTS {quoted_name(made)} CASCADE"
-        await outer.run(drop)
+        await outer.run(f"DROP DATABASE IF EXISTS {quoted_name(made)} CASCADE")
         try:
-            await outer.run(f"CREATE DATABASE {quoted_name(made)}")
+            await self._services.catalogs.change(checked(partial(self._create_database, outer), outer.state))
             session = InternalSession(self._execution, made)
             async with session.transaction():
                 await session.step(partial(self._define, contents, None))
@@ -245,17 +250,31 @@ class Restore:
             await self._correct_keys(contents)
             yield session
         except BaseException:
-            with trio.CancelScope(shield=True), contextlib.suppress(SqlError):
-                await outer.run(drop)
+            with trio.CancelScope(shield=True), contextlib.suppress(SqlError, PortError):
+                await self._services.catalogs.change(self._drop_database)
             raise
+
+    async def _create_database(self, outer: InternalSession, editor: CatalogEditor) -> None:
+        """Do as CREATE DATABASE, and note the id before the commit, whose outcome may stay unknown."""
+        made = self.database + MARK
+        [statement] = outer.parse(f"CREATE DATABASE {quoted_name(made)}")
+        assert isinstance(statement.tree, CreateDatabaseStatement)
+        await add_database(statement.tree, outer.state, editor)
+        [self._database_id] = [new.database_id for _, new in editor.changes.values() if isinstance(new, DatabaseDescriptor)]
+
+    def _own_database(self, catalog: Catalog) -> DatabaseDescriptor:
+        """Return the incomplete database.  Raises InvalidCatalogNameError if another restore has dropped it, perhaps to begin its own."""
+        database = catalog.database(made := self.database + MARK)
+        if database is None or database.database_id != self._database_id:
+            raise InvalidCatalogNameError(f'database "{made}" was dropped meanwhile')
+        return database
+
+    async def _drop_database(self, editor: CatalogEditor) -> None:
+        editor.remove_database(self._own_database(editor.catalog))
 
     async def publish(self, editor: CatalogEditor) -> DatabaseDescriptor:
         """Give the database its name, in place of an empty one, and return it.  Raises DuplicateDatabaseError."""
-        made = self.database + MARK
-        existing, database = editor.catalog.database(self.database), editor.catalog.database(made)
-        # Another restore may have dropped it, and begun its own.
-        if database is None or database.database_id not in self._new_ids.values():
-            raise InvalidCatalogNameError(f'database "{made}" was dropped meanwhile')
+        existing, database = editor.catalog.database(self.database), self._own_database(editor.catalog)
         if existing is not None:
             if not is_empty(existing, editor.catalog):
                 raise DuplicateDatabaseError(f'database "{self.database}" already exists')
@@ -303,7 +322,7 @@ class Restore:
         catalog, definitions = execution.catalog, contents.definitions
         empty = set(contents.tables) - set(contents.rows)
         tables = [_replace(each, is_populated=False) if each.table_id in empty else each for each in definitions.tables]
-        target = current_database(catalog, execution.session)
+        target = self._own_database(catalog) if only is None else current_database(catalog, execution.session)
         definitions = _replace(definitions, tables=tuple(map(without_versions, tables)))
         rewrite = DescriptorRewrite(definitions, only, catalog, target, execution.access, self._roles)
         rewrite.ids |= self.tablespace_ids
