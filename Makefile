@@ -121,9 +121,6 @@ doomed: $(STAMP) ## what transactions see while their node pauses and others abo
 exchange-sim: $(STAMP) ## generated queries on all nodes, with any exchanges and a fault in the middle
 	$(RUN) tests.sim.exchange_sim $(SEARCH)
 
-feed-sim: $(STAMP) ## pause a changefeed's node at each step of its sending
-	$(RUN) tests.sim.feed_sim $(SEARCH)
-
 missed-changes: $(STAMP) ## statements at a node that has missed the withdrawal of a privilege or definition
 	$(RUN) tests.sim.missed_changes $(SEARCH)
 

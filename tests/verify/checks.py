@@ -76,7 +76,7 @@ _SIMULATORS = {
     "nodes-switches": "node_sim --hosts 4 --switches",
     "read-switches": "read_sim --switches",
     **{name: f"{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "poller", "publication", "read")},
-    **{name.replace("_", "-"): f"{name}_sim" for name in ("doomed", "exchange", "feed", "migration_waits")},
+    **{name.replace("_", "-"): f"{name}_sim" for name in ("doomed", "exchange", "migration_waits")},
 }
 _COMPARISONS = (
     *("compare_calls", "compare_queries", "pg_dump", "pitfalls", "fuzz", "text_forms", "rewrites", "grammar", "cliffs"),

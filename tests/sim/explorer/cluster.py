@@ -50,8 +50,8 @@ class Answer(NamedTuple):
 class Client:
     """A session at one node.  It connects when it has a statement and no connection."""
 
-    def __init__(self, machine: SimHost, host: Host) -> None:
-        self._machine, self.host = machine, host
+    def __init__(self, machine: SimHost, host: Host, database: str = "defaultdb") -> None:
+        self._machine, self.host, self._database = machine, host, database
         self._wire: postgres_client.Client | None = None
         self._key = (0, 0)
 
@@ -67,7 +67,7 @@ class Client:
                     return answer
                 if heard[0] == ord("G"):
                     await self._wire.stream.send_all(postgres_client.message(b"d", copied) + postgres_client.COPY_DONE)
-                answer = _with_message(answer, *heard)
+                answer = with_message(answer, *heard)
         self.close()
         return answer if answer.sqlstate else answer._replace(sqlstate=CONNECTION_LOST, message="the connection has ended")
 
@@ -101,14 +101,15 @@ class Client:
         """Log in.  Return the error if the node refuses that."""
         self._wire = postgres_client.Client(await self._machine.connect(self.host.address))
         try:
-            self._key = await self._wire.open(user="root")
+            self._key = await self._wire.open(user="root", database=self._database)
         except postgres_client.RefusedError as error:
             self.close()
-            return _with_message(Answer([], []), ord("E"), error.data)
+            return with_message(Answer([], []), ord("E"), error.data)
         return None
 
 
-def _with_message(answer: Answer, kind: int, data: bytes) -> Answer:
+def with_message(answer: Answer, kind: int, data: bytes) -> Answer:
+    """Add a message of the node to an answer."""
     match chr(kind):
         case "T":
             answer.rows.clear()
@@ -178,9 +179,9 @@ class Cluster:
         return [host for host in self.members[:REPLICAS] if host is not self.struck][-1]
 
     @asynccontextmanager
-    async def client(self, host: Host | None = None) -> AsyncIterator[Client]:
+    async def client(self, host: Host | None = None, database: str = "defaultdb") -> AsyncIterator[Client]:
         """Open a session whose statements are no steps; by default at a healthy node."""
-        client = Client(self.hosts.network.host(OTHERS), host or self.healthy)
+        client = Client(self.hosts.network.host(OTHERS), host or self.healthy, database)
         try:
             yield client
         finally:

@@ -124,7 +124,8 @@ class Steps:
 
     async def outside(self, name: str, effect: Callable[[], Any] = lambda: None) -> Any:
         """Make an outside effect as a step.  Raises OSError if the fault fails it."""
-        host = self.current_host()
+        if (host := self.current_host()) is not None and host.scope.cancel_called:
+            raise ConnectionAbortedError("the node is dead, and only its tasks still unwind")
         return await self._take(f"outside: {name}", Kind.OUTSIDE, host, None, lambda: _called(effect))
 
     def outside_in_thread(self, name: str, effect: Callable[[], Any] = lambda: None) -> Any:

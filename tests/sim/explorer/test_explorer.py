@@ -13,11 +13,15 @@ pytestmark = pytest.mark.plants_failures
 
 SAMPLED_CASES = 5
 """Of each subject."""
-FOUND = ("analyze / chunk of survey in Surveyor._ask #2 / pause",)
+FOUND = (
+    "analyze / chunk of survey in Surveyor._ask #2 / pause",
+    "backup / outside: finish the manifest #1 / cancel",
+    "backup / outside: after the manifest #1 / disk",
+    "restore / Commit in Restore.unpublished #1 / move",
+)
 """The cases that have found a fault, as patterns."""
 
 
-@pytest.mark.xfail(strict=False, reason="the subjects of jobs follow")
 def test_each_kind_of_job_has_a_subject():
     covered = {kind for subject in SUBJECTS.values() for kind in subject.jobs}
     assert {kind.__name__ for kind in JobRunner.__subclasses__() if kind.__module__.startswith("dsdb.") and kind not in covered} == set()
