@@ -13,7 +13,7 @@ No node counts all changes of a table.  So each node requests new statistics wit
 Invariants:
 - The planner gets statistics from memory, without waiting.
 - Statistics are stored only while their table exists, and are removed soon after it.
-- A slow survey does not replace the statistics of one that began later.
+- A slow survey does not replace the statistics of one that has seen newer rows.
 - A renewal sees all changes that were committed before its request.
 
 Not here: statistics just after a load (`table_growth`).
@@ -45,7 +45,7 @@ from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.statistics.gathering import QUICK, ROUTINE, THOROUGH, Effort, Gathering
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.storage.keys import KEY_MIN, decode_id, point_span, prefix_span, system_key
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.jobs")
@@ -80,7 +80,7 @@ WORK_SHARE = 0.2
 
 
 class _OvertakenError(Exception):
-    """A survey that began later has stored its statistics first."""
+    """A survey of newer rows has stored its statistics first."""
 
 
 class Survey(Protocol):
@@ -202,11 +202,12 @@ class Statistics(LongLived):
         self, table: TableDescriptor, counted: Set[int], effort: Effort, *, past: Timestamp | None = None, work_share: float = 1.0
     ) -> bool:
         changed = 0 if past is not None else self._changed.get(table.table_id, 0)
-        began_us = self._clock.wall_ms() * 1000
-        ts = past or await self._transactions.begin().read_timestamp()
+        now = await self._transactions.begin().read_timestamp()
+        ts = past or now
+        seen_us = (self._clock.wall_ms() - to_milliseconds(now) + to_milliseconds(ts)) * 1000
         gathering = await self._survey(table, frozenset(counted), ts, is_past=past is not None, work_share=work_share, effort=effort)
         before = self._known.get(table.table_id)
-        made = await self._worker.run(partial(gathering.statistics, table, began_us, before))
+        made = await self._worker.run(partial(gathering.statistics, table, seen_us, before))
         try:
             if not await self._write([made], surveyed_at=ts):
                 return False
@@ -266,7 +267,7 @@ class Statistics(LongLived):
             await trio.sleep(PAUSE_S)
 
     async def _is_overtaken(self, made: TableStatistics, stored: bytes | None, surveyed_at: Timestamp) -> bool:
-        """Tell whether a later survey has stored its statistics during this one."""
+        """Tell whether a survey of newer rows has stored its statistics during this one."""
         if stored is None or _DECODE(stored).made_us <= made.made_us:
             return False
         # The clock of another node may be ahead, so its statistics count only if they are new.

@@ -50,7 +50,7 @@ class ColumnStatistics(msgspec.Struct, frozen=True, array_like=True):
 class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
     """Statistics of a table.
 
-    rows: estimated number; made_us: when their survey began, by its node's clock; bounds: the extremes of each column.
+    rows: estimated number; made_us: the time of their rows, by their node's clock; bounds: the extremes of each column.
     """
 
     table_id: int
