@@ -511,6 +511,9 @@ class FakeCluster:
 
     # ---- For the janitor ----
 
+    def release_silent_locks(self) -> None:
+        """These ranges have no lock tables."""
+
     def has_records(self) -> bool:
         return any(one.records for one in self.ranges.values())
 

@@ -623,6 +623,12 @@ class LockTable:
         self._take_from_silent(self._holders.get(key, ()), now)
         self._pass_on(now)
 
+    def expire_all(self, now: float) -> None:
+        """Do the same for all keys, unless claims have done so lately."""
+        if self._heard_at and now >= self._sweep_at:
+            self._sweep(now)
+            self._pass_on(now)
+
     def _take_from_silent(self, attempts: Iterable[AttemptId], now: float) -> None:
         for attempt in attempts:
             if now - self._heard_at[attempt] >= self._silence_max_s or self._is_orphaned(attempt):

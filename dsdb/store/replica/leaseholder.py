@@ -67,6 +67,7 @@ class Leaseholder:
     def locks(self) -> LockTable:
         """Return the row locks."""
         context, config = self.context, self.context.config
+        context.with_lock_tables.add(self.range_id)
         return LockTable(
             silence_max_s=config.lock_silence_s,
             locks_max=config.locks_max,

@@ -126,6 +126,8 @@ class StoreContext:
         """Ranges in which something was applied or installed since the last search for ranges to fold (`folding`)."""
         self.to_clean_up: set[RangeId] = set()
         """Ranges that may hold transaction records or intents (`abandoned_txns`)."""
+        self.with_lock_tables: set[RangeId] = set()
+        """Ranges that may hold row locks."""
         self.to_measure: set[RangeId] = set()
         """Ranges that got a request or a lease since their load was last measured, and had no load then (`range_load`)."""
         self.on_dirty: Callable[[int], None] = _not_set_up

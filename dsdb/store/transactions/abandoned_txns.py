@@ -1,11 +1,11 @@
-"""Finds transaction records and intents that dead gateways left in the ranges led here, for the janitor (`dsdb.txn.cleanup.janitor`).
+"""Finds the records, intents and row locks that dead gateways left in the ranges led here, for the janitor (`dsdb.txn.cleanup.janitor`).
 
     applied command ─▶ context.to_clean_up ─ janitor's pass ─┬─ records or intents: kept for the next pass
                                                              └─ neither: dropped until another command is applied there
 
 Invariants:
 - On every store with a replica of it, a range with a transaction record or an intent is in `to_clean_up`.
-- Idle ranges cost nothing, however many there are.
+- Idle ranges cost nothing, however many there are, unless they have had row locks.
 """
 
 import logging
@@ -47,6 +47,15 @@ class AbandonedTxns:
                 context.to_clean_up.discard(range_id)
             elif replica.holds_lease(now):
                 yield replica
+
+    def release_silent_locks(self) -> None:
+        """Release the row locks of dead gateways, also those that no other transaction wants."""
+        context, now = self._context, self._context.clock.now()
+        for range_id in sorted(context.with_lock_tables):
+            if (replica := self._replicas.get(range_id)) is None:
+                context.with_lock_tables.discard(range_id)
+            elif replica.holds_lease(now):
+                replica.locks.expire_all(now)
 
     def has_records(self) -> bool:
         """Tell whether any range led here has a transaction record."""

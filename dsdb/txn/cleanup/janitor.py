@@ -4,6 +4,7 @@
                                                └▶ PENDING, silent gateway: abort; the next pass cleans up
 
     intents three times as old ─▶ push and resolve: their attempts left no record
+    row locks of silent gateways ─▶ release
 
 A transaction that meets an old intent resolves it.  Intents that no transaction meets would stay forever, keep their records, and hold back
 the resolved timestamp of their ranges (rule 23).
@@ -43,6 +44,9 @@ RECORDS_MAX = 1_000
 
 class RecordSource(Protocol):
     """This node's store, as the janitor uses it."""
+
+    def release_silent_locks(self) -> None:
+        """Release the row locks of dead gateways in the ranges led here."""
 
     def has_records(self) -> bool:
         """Tell whether any range led here has a record."""
@@ -89,6 +93,7 @@ class Janitor:
 
     async def clean_up(self, age_s: float = AGE_S) -> None:
         """Run one pass.  Raises KvError if there is no timestamp."""
+        self._store.release_silent_locks()
         if not (self._store.has_records() or self._store.has_intents()):
             return
         now = await self._oracle.fresh()
