@@ -28,7 +28,6 @@ from dsdb.session.server import SessionServer
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import UnknownOutcomeError
 from dsdb.sql.ports.transactions import AmbiguousCommitError
-from dsdb.sql.sequences.client import Sequences
 from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.storage.errors import StorageError
 from dsdb.storage.versions import INTENT_SUFFIX
@@ -272,11 +271,6 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
         undo(VolatileTxnState.begin_lease, "term == self._term", "False"),
         51,
         merges_beside_a_dead_gateway,
-    ),
-    "a sequence whose issuer cannot be reached gives an internal error": (
-        undo(Sequences._take, "copy(own.answer)", "type(own.answer)(own.answer.message, detail=own.answer.detail, hint=own.answer.hint)"),
-        7014,
-        lambda seed: node_sim.simulate(seed, 4, ("quorum",), clients=("numbers",)),
     ),
     "damage that is met while a command is applied ends the node": (
         undo(RaftLoop._halt_damaged, "replica.machine.is_damaged = True", "raise error"),

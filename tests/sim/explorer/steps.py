@@ -110,7 +110,6 @@ class Steps:
         self._chosen: tuple[str, Strike] | None = None
         self._deferred: tuple[Step, Host, type] | None = None
         """The chosen step, if it has come up where nothing may wait: its host then sends a request of this type the slow way."""
-        self._held: tuple[Host | None, float] = None, 0.0
 
     def begin(self, cluster: Cluster, chosen: tuple[str, Strike] | None) -> None:
         """Count steps from now on, until `end` or the chosen one, which is given by its name."""
@@ -135,10 +134,6 @@ class Steps:
     def note_effect(self, place: str) -> None:
         """Record that an effect of the calling node has reached a place."""
         self.effects.append(Effect(place, self.current_host(), _RUN.get()))
-
-    def hold_others(self, host: Host | None, seconds: float) -> None:
-        """Delay the operation's requests at all other nodes for some time, so that one node overtakes them."""
-        self._held = host, trio.current_time() + seconds
 
     def current_host(self) -> Host | None:
         """Return the node that runs the current task."""
@@ -226,8 +221,6 @@ class Steps:
         patch.setattr(trio.to_thread, "run_sync", _run_in_greenlet)
 
     async def _ask(self, proceed: Proceed, _: Router, replica: Any, request: Any, search: Any) -> Any:
-        if self._is_held():
-            await trio.sleep_until(self._held[1])
         if self._cluster is None and self._deferred is None:
             return await proceed()
         label, kind = self._request_label(request)
@@ -237,12 +230,7 @@ class Steps:
         # Without a deadline the request is only told, and has no slow way.
         if not deadline_s:
             return attempt()
-        return None if self._is_held() else self._try(*self._request_label(request), request, attempt)
-
-    def _is_held(self) -> bool:
-        if trio.current_time() >= self._held[1] or self.current_host() is self._held[0]:
-            return False
-        return any(frame.f_globals.get("__name__", "").startswith(self._modules) for frame in _stack())
+        return self._try(*self._request_label(request), request, attempt)
 
     async def _call(self, proceed: Proceed, _: Peers, node_id: int, method: Any, *rest: Any, **options: Any) -> Any:
         if method in _KV_METHODS or (label := self._label(f"call {method.name}")) is None:

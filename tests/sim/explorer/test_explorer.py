@@ -18,6 +18,8 @@ FOUND = (
     "backup / outside: finish the manifest #1 / cancel",
     "backup / outside: after the manifest #1 / disk",
     "restore / Commit in Restore.unpublished #1 / move",
+    "renew statistics / Scan in Statistics._read_changed / pause",
+    "add unique / LockedRead in _take_together #1 / cut off",
 )
 """The cases that have found a fault, as patterns."""
 

@@ -1,13 +1,17 @@
 """Each way in which a table changes: in steps, in the transaction of a job, in a transaction block, and in one commit."""
 
+from typing import Any
+
 import pytest
 import trio
 
 from dsdb.jobs import SchemaChanges
-from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.catalog.jobs import schema_jobs
+from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.ddl.tables.online import chunks, index_backfill
+from dsdb.sql.ddl.tables.online.job_states import Phase
+from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.execute.operators import bulk_limits
 from tests.checkers.history import Violation
 from tests.sim.explorer.cluster import Answer, Cluster
@@ -54,6 +58,8 @@ class SchemaChange(Subject):
     inserted = f"INSERT INTO items (id, code) VALUES ({NEW_KEY}, {NEW_KEY})"
     conflicts = False
     """Whether the rival's row violates the change, so that at most one of them succeeds."""
+    errors: tuple[str, ...] = ()
+    """The SQLSTATEs with which the change fails without any fault."""
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
         patch.setattr(table_change, "SMALL_ROWS_MAX", ROWS // 4)
@@ -79,7 +85,7 @@ class SchemaChange(Subject):
 
     async def check(self, cluster: Cluster) -> None:
         expected = VIOLATIONS if self.conflicts else ()
-        expect_fault(self.answer, *expected)
+        expect_fault(self.answer, *expected, *self.errors)
         if self.answer.has_succeeded is None:
             await cluster.wait_for("SELECT count(*) = 0 FROM system.jobs WHERE kind = 'schema change' AND ended_at IS NULL")
         is_applied = await cluster.run(self.is_applied) == [("t",)]
@@ -96,7 +102,7 @@ class SchemaChange(Subject):
             expect_told(self.rival_answer, new_rows == "1", "the rival's INSERT")
         if self.conflicts and is_applied and new_rows == "1":
             raise Violation("the table has a row that violates its new constraint")
-        if self.answer.sqlstate in VIOLATIONS and new_rows == "0" and self.rival_answer.has_succeeded is False:
+        if self.answer.sqlstate in expected and new_rows == "0" and self.rival_answer.has_succeeded is False:
             raise Violation(f"the change has failed for a row that was never committed: {self.answer}")
         await self.toucher.check(cluster)
         await check_indexes(cluster, "items")
@@ -116,42 +122,75 @@ class AddUnique(SchemaChange):
 
 
 class AddCheck(SchemaChange):
-    """Others forget its job as soon as it has ended, as they do after a hundred later ones."""
-
     name = "add check"
     change, is_applied = f"ALTER TABLE items ADD CONSTRAINT made CHECK (code < {NEW_KEY})", HAS_CONSTRAINT
-    conflicts, faults = True, ("pause", "cut off", "lost reply")
+    conflicts, faults = True, ("pause", "lost reply")
+
+
+class FailingChange(SchemaChange):
+    """A stored row violates the new index.  In `strict` mode the session has no table lock, whose loss would end it."""
+
+    prepared = (f"UPDATE items SET code = 1 WHERE id = {ROWS}",)
+    change, is_applied = "CREATE UNIQUE INDEX CONCURRENTLY made ON items (code)", HAS_INDEX
+    holds, errors = "SELECT false", ("23505",)
+
+    async def set_up(self, cluster: Cluster) -> None:
+        await super().set_up(cluster)
+        await cluster.operator.run("SET isolation_mode = 'strict'")
+
+
+class Forgotten(FailingChange):
+    """Others delete the job's row as soon as the job has ended, as they do after a hundred later ones."""
+
+    name = "failing change, forgotten"
+    faults, replaced_s = ("pause", "cut off"), 20.0
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
         super().install(patch)
         patch.setattr(schema_jobs, "KEPT_MAX", 0)
 
 
-class FailingChange(SchemaChange):
-    """A row violates the new index, and the former node goes on while the next one undoes the change."""
+class ResumedWhileUndone(FailingChange):
+    """The former node goes on, and overtakes the next one, as soon as that has begun to undo the change."""
 
-    name = "failing unique index"
-    prepared = (f"UPDATE items SET code = 1 WHERE id = {ROWS}",)
-    change, is_applied = "CREATE UNIQUE INDEX CONCURRENTLY made ON items (code)", HAS_INDEX
-    holds = "SELECT false"
-    faults = ("pause", "cut off", "cancel")
+    name = "failing change, resumed"
+    faults = ("pause", "cancel")
+
+    def install(self, patch: pytest.MonkeyPatch) -> None:
+        super().install(patch)
+        self.is_undoing, self.is_overtaken = trio.Event(), trio.Event()
+        advance, write = OnlineChange._advance, Claim._write
+
+        async def advance_late(change: OnlineChange) -> Any:
+            if not change.has_client and change.state.phase is Phase.REVERTING:
+                self.is_undoing.set()
+                await self.is_overtaken.wait()
+            return await advance(change)
+
+        async def write_late(claim: Claim, *arguments: Any, **options: Any) -> Any:
+            """Delay the heartbeats, by which the former node would learn that it was replaced."""
+            if self.is_undoing.is_set():
+                await self.is_overtaken.wait()
+            return await write(claim, *arguments, **options)
+
+        patch.setattr(OnlineChange, "_advance", advance_late)
+        patch.setattr(Claim, "_write", write_late)
+
+    async def operate(self, cluster: Cluster) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.release_soon)
+            await super().operate(cluster)
+            self.is_overtaken.set()
+            nursery.cancel_scope.cancel()
+
+    async def release_soon(self) -> None:
+        await self.is_undoing.wait()
+        await trio.sleep(2 * schema_jobs.BEAT_S)
+        self.is_overtaken.set()
 
     async def wait_replaced(self, cluster: Cluster) -> None:
         with trio.move_on_after(self.replaced_s):
-            await trio.sleep(schema_jobs.BEAT_S)
-            while not _is_being_undone(cluster):  # noqa: ASYNC110 (no event to wait for)
-                await trio.sleep(0.004)
-            self.steps.hold_others(cluster.struck, 2.0)
-
-    async def check(self, cluster: Cluster) -> None:
-        if self.answer.sqlstate == "23505":
-            self.answer = self.answer._replace(sqlstate="40001")
-        await super().check(cluster)
-
-
-def _is_being_undone(cluster: Cluster) -> bool:
-    table = cluster.healthy.parts.leases.newest.table(FIRST_DATABASE_ID, "items")
-    return any(pending.is_reverting for pending in table.pending)
+            await self.is_undoing.wait()
 
 
 class AddForeignKey(SchemaChange):
@@ -210,7 +249,8 @@ SUBJECTS = (
     CreateIndex,
     AddUnique,
     AddCheck,
-    FailingChange,
+    Forgotten,
+    ResumedWhileUndone,
     AddForeignKey,
     AddColumn,
     DropColumn,
