@@ -15,6 +15,7 @@ from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position, write_mark
 from dsdb.sql.catalog.stored.collation_versions import with_versions
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines
+from dsdb.sql.catalog.table_fields import overrides_job
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.timestamp import Timestamp
 
@@ -46,6 +47,10 @@ class CatalogEditor:
         """Other rows of the system range that the same transaction writes, or deletes where None."""
         self.follow_ups: dict[int, Callable[..., Awaitable[None]]] = {}
         """By table id: work that is called with the statement's execution once its draft has the changes."""
+        self.needs_draft = False
+        """Whether only the draft of a transaction with locks can take the changes, which may then be incomplete (`ddl.core.ways`)."""
+        self.job_table_id = 0
+        """The table whose job makes this edit."""
         self.before_commit: Callable[[Transaction], Awaitable[Timestamp | None]] | None = None
         """Is called last, with the transaction of a change that commits by itself, and gives the deadline of the commit."""
 
@@ -58,6 +63,11 @@ class CatalogEditor:
         """Forget the changes of descriptors and sequences so far."""
         for collected in (self.changes, self.discarded, self.restarted, self.excused, self.follow_ups):
             collected.clear()
+
+    def discard(self) -> None:
+        """Forget all that a statement has edited, so that nothing is written."""
+        self.clear()
+        self.least_format = self.catalog.format
 
     def missing_listings(self) -> Changes:
         """Return changes of parent tables that must be published before the others: each then lists the tables that refer to it.
@@ -208,6 +218,9 @@ class CatalogEditor:
 
     async def write(self, txn: Transaction) -> NewVersion:
         """Write the changes to the transaction, and return the new version."""
+        for old, new in self.changes.values():
+            if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor) and old.table_id != self.job_table_id:
+                assert not overrides_job(old, new), f"the job of table {old.table_id} would undo this change"
         if database_ids := changed_code(self.changes):
             check_indexed_routines(self.catalog, self.catalog.changed(self.changes), database_ids)
         for key, value in self.rows.items():

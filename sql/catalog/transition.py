@@ -16,6 +16,7 @@ Invariants:
 - Once no work is left, nothing can fail.  Before that, nothing was removed, so the way back to the first version needs no work.
 - Each version can coexist with the one before it (`compatibility`), except for a last step that changes types or the primary index.  That
   one must be published behind a barrier.
+- No step overwrites what another statement has changed beside the job (`table_fields`).
 - A layout id always means the same columns, also after a change was undone.
 
 Not here: doing the work, and publishing versions (`dsdb.sql.ddl.tables.online`).
@@ -36,6 +37,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.row_layouts import known_layouts, layout_of
+from dsdb.sql.catalog.table_fields import Writer, fields_of
 from dsdb.storage.encoding.row_codec import RowLayout
 
 _replace = msgspec.structs.replace
@@ -157,30 +159,20 @@ def _is_same(current: TableDescriptor, target: TableDescriptor) -> bool:
 
 
 def _last(current: TableDescriptor, target: TableDescriptor) -> TableDescriptor:
-    """Return the target as the version after the current one."""
+    """Return the target as the version after the current one, with the fields that others have written meanwhile."""
     layouts = tuple([layout for layout in known_layouts(current) if layout.layout_id != target.layout_id])
     columns = target.columns
     if [column for column in columns if column.is_filling or column.conversion is not None]:
         columns = tuple([_replace(column, is_filling=False, conversion=None) for column in columns])
-    return _replace(
-        target,
-        version=current.version + 1,
-        columns=columns,
-        layouts=layouts,
-        pending=current.pending,
-        referenced_by=current.referenced_by,
-        owner_id=current.owner_id,
-        grants=current.grants,
-        policies=current.policies,
-        triggers=current.triggers,
-        rules=current.rules,
-        key_firing=current.key_firing,
-        has_row_security=current.has_row_security,
-        forces_row_security=current.forces_row_security,
-        audited=current.audited,
-        next_column_id=max(current.next_column_id, target.next_column_id),
-        next_index_id=max(current.next_index_id, target.next_index_id),
-    )
+    merged = {
+        **fields_of(current, Writer.STATEMENTS, Writer.CATALOG),
+        "version": current.version + 1,
+        "columns": columns,
+        "layouts": layouts,
+        "next_column_id": max(current.next_column_id, target.next_column_id),
+        "next_index_id": max(current.next_index_id, target.next_index_id),
+    }
+    return _replace(target, **merged)
 
 
 def _is_kept(check: CheckDescriptor, current: TableDescriptor, target: TableDescriptor) -> bool:

@@ -20,7 +20,7 @@ from dsdb.sql.catalog.locales import locale_notices, with_locale
 from dsdb.sql.catalog.options.tablespaces import tablespace_id_for
 from dsdb.sql.catalog.postgres_versions import POSTGRES_15, POSTGRES_VERSIONS
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.ddl.core.checks import checked, new_owner_id
+from dsdb.sql.ddl.core.checks import check_changes, new_owner_id
 from dsdb.sql.ddl.core.objects import DescribedObject, Place
 from dsdb.sql.ddl.core.plan import DdlPlan, Edit, draft_editor
 from dsdb.sql.errors import (
@@ -203,7 +203,8 @@ class DatabaseRemovalPlan(DdlPlan):
         """Deal with the other sessions, and change the catalogue."""
         # A trial comes first, so that a statement that is refused ends no session.
         trial = draft_editor(execution)
-        await checked(partial(self._edit, execution), execution.session)(trial)
+        await self._edit(execution, trial)
+        check_changes(trial, execution.session)
         for database in [old for old, _ in trial.changes.values() if isinstance(old, DatabaseDescriptor)]:
             execution.release_catalog()
             await (end_sessions_of(execution, database.name) if self._is_forced else _check_idle(database, execution))

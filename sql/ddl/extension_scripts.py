@@ -15,7 +15,7 @@ from dsdb.sql.catalog.code.extensions import EXTENSIONS, Extension, fixed_extens
 from dsdb.sql.catalog.released.cron_privileges import FORMER_RIGHTS, REVISION, REVISION_SINCE
 from dsdb.sql.catalog.roles import ROOT_ID, Right
 from dsdb.sql.ddl.core.objects import place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, edit_draft, need_txn_block
+from dsdb.sql.ddl.core.plan import DdlPlan, edit_draft
 from dsdb.sql.ddl.schema_elements import run_elements
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.resources.worker_thread import run_in_thread
@@ -35,7 +35,6 @@ class ExtensionScriptPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Store the descriptor, run the script, and record its objects as members."""
-        need_txn_block(execution)
         extension, database_id = self._extension, place_of(execution.catalog, execution.session).database.database_id
         revision = REVISION if execution.catalog.format >= REVISION_SINCE else 0
 

@@ -22,8 +22,9 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, refuse_system
 from dsdb.sql.ddl.core.checks import new_owner_id
 from dsdb.sql.ddl.core.objects import CatalogObject, check_schema_right, place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, check_is_online
+from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.core.removal import remove_objects
+from dsdb.sql.ddl.core.ways import note_disturbed_tables
 from dsdb.sql.ddl.databases import DatabaseRemovalPlan
 from dsdb.sql.ddl.graph import ObjectGraph
 from dsdb.sql.ddl.routines.functions import Routine, check_is_no_aggregate
@@ -82,7 +83,7 @@ def plan_drop(statement: DropObjects, binder: StatementBinder) -> DdlPlan:
             dropped.check_may_drop(access)
             found[dropped.key] = dropped
         notices += await remove_objects(list(found.values()), graph, editor, cascade=statement.cascade)
-        check_is_online(editor, execution)
+        note_disturbed_tables(editor, execution)
         return tuple(notices)
 
     return DdlPlan(statement.tag, edit)
@@ -115,7 +116,7 @@ def plan_alter_object(statement: AlterObject, binder: StatementBinder) -> DdlPla
             found.give_to_database_owner(editor, access)
         else:
             found.set_owner(editor, new_owner_id(statement.owner, editor, session))
-        check_is_online(editor, execution)
+        note_disturbed_tables(editor, execution)
         return ()
 
     renames_database = statement.name.kind == "DATABASE" and statement.new_name is not None

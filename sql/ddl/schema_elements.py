@@ -12,7 +12,6 @@ import msgspec
 from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.ddl.core.objects import place_of
-from dsdb.sql.ddl.core.plan import need_txn_block
 from dsdb.sql.ddl.schemas import new_schema_name, plan_create_schema
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.cursor import TableName
@@ -39,7 +38,6 @@ class SchemaElementsPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Create the schema, and run the elements."""
-        need_txn_block(execution)
         schema = self._statement.schema
         name = new_schema_name(schema, execution.session)
         statements = [ParsedStatement(text=text, tree=_in_schema(tree, name)) for text, tree in self._statement.elements]

@@ -19,7 +19,8 @@ from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, tablespace_named, t
 from dsdb.sql.catalog.rights import Access, kind_of_owned
 from dsdb.sql.ddl.core.checks import new_owner_id, role_id_of
 from dsdb.sql.ddl.core.objects import MemberObject, Place, place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, check_is_online
+from dsdb.sql.ddl.core.plan import DdlPlan
+from dsdb.sql.ddl.core.ways import note_disturbed_tables
 from dsdb.sql.ddl.tables.objects import tables_of
 from dsdb.sql.ddl.tables.storage import changed_parameters
 from dsdb.sql.errors import (
@@ -141,7 +142,7 @@ def plan_move_all(statement: MoveAllStatement, binder: StatementBinder) -> DdlPl
                 new = _replace(table, tablespace_id=target)
             if new != table:
                 editor.put(new)
-        check_is_online(editor, execution)
+        note_disturbed_tables(editor, execution)
         return ()
 
     return DdlPlan(statement.tag, edit)

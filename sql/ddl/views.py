@@ -42,7 +42,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 from dsdb.sql.routines.security import restricted_to
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.types.sql_type import plain_type
 
@@ -151,8 +151,6 @@ class CreateMaterializedPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Create the view, and store its rows."""
-        if not execution.is_in_txn_block:
-            raise TxnBlockNeededError
         statement, binder, tag = self._statement, self._binder, "CREATE MATERIALIZED VIEW"
         names = names_of(execution.catalog, execution.session)
         place = new_place(names, execution.catalog, statement.name, if_not_exists=statement.if_not_exists)
@@ -216,8 +214,6 @@ class RefreshPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Run the view's query, and replace its rows."""
-        if not execution.is_in_txn_block:
-            raise TxnBlockNeededError
         binder = self._binder.for_catalog(execution.catalog)
         view = binder.names.table(self._statement.name)
         self._check(view, binder.names)

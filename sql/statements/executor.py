@@ -28,7 +28,7 @@ import trio
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
-from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_txn_block, writes_rows
+from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, needs_implicit_txn_block, writes_rows
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.catalog import Catalog
@@ -36,6 +36,8 @@ from dsdb.sql.catalog.draft import Exclusion
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.cursors.lazy_rows import FetchedRows
+from dsdb.sql.ddl.core.ways import Way
+from dsdb.sql.ddl.statement_ways import choose_ways
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DiskFullError,
@@ -112,6 +114,7 @@ _FULL_DISK_ERRORS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
 _REPEATED = (TxnBlockNeededError, TransactionRetryError, DeadlineExceededError, BarredTableError, SpeculationError)
 _AUTOCOMMIT = Scope.AUTOCOMMIT
+_ONE_COMMIT, _DRAFT = Way.ONE_COMMIT, Way.DRAFT
 _INDIRECT = (*CALLS, DialectStatement)
 """Statements that may run another in their place."""
 
@@ -305,7 +308,8 @@ class StatementExecutor:
             # Each run needs its own commit, which empties temporary tables.
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
-        if may_run_in_one_commit(statement, session) and self._services.catalogs.can_get_promises():
+        ways = choose_ways(statement, session, self._services.catalogs.newest)
+        if ways[0] is _ONE_COMMIT and self._services.catalogs.can_get_promises():
             result = await _run_in_one_commit(self._transactions, session, statement, parameters)
             if result is not None:
                 return result
@@ -316,6 +320,9 @@ class StatementExecutor:
             session.commits_runs_together = False
         if session.read_only:
             check_read_only(statement, session)
+        if ways[-1] is _DRAFT:
+            session.next_runs = ()
+            return await self._transactions.run_alone(session, statement, parameters)
         return await self._attempts(session, statement, parameters)
 
     async def _attempts(

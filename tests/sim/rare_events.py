@@ -24,11 +24,11 @@ from dsdb.node import parts, served_methods
 from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
+from dsdb.sql.ddl import statement_ways
 from dsdb.sql.ddl.tables.online import chunks, index_backfill
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.span_cache import SpanCache
 from dsdb.store.evaluation import intents, validation
@@ -422,7 +422,7 @@ class Hooks:
         self.wrap(bulk_limits, "PART_BLOCK_ROWS_MIN", lambda _: PART_ROWS_MIN + 1)
         # Two of three changes go in steps, as those of large tables do.
         turns = itertools.cycle((False, False, True))
-        self.wrap(executor, "may_run_in_one_commit", lambda original: lambda *given: original(*given) and next(turns))
+        self.wrap(statement_ways, "may_run_in_one_commit", lambda original: lambda *given: original(*given) and next(turns))
         self.wrap(draft, "can_outlive", can_outlive)
         self.wrap(OnlineChange, "run", run)
         self.wrap(actions, "bind_writer", bind_writer)

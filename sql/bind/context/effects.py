@@ -14,13 +14,12 @@ from dsdb.sql.parse.rights.grants import DefaultPrivilegesStatement, GrantStatem
 from dsdb.sql.parse.rights.policies import AlterPolicyStatement, CreatePolicyStatement
 from dsdb.sql.parse.rights.roles import AlterRoleStatement, CreateRoleStatement, DropRoleStatement, GrantRoleStatement
 from dsdb.sql.parse.schema.alter_actions import ValidateConstraint
-from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
+from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, CreateSchemaStatement, DropDatabaseStatement
 from dsdb.sql.parse.schema.indexes import CreateIndexStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.schema.objects import CommentStatement, Definition, DropObjects
+from dsdb.sql.parse.schema.objects import CommentStatement, Definition
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
-from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CreateTypeStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 from dsdb.sql.parse.session.transactions import LockStatement
@@ -134,22 +133,6 @@ def needs_implicit_txn_block(statement: ParsedStatement) -> bool:
     if isinstance(tree, DeclareStatement):
         return tree.options.is_held
     return isinstance(tree, CopyStatement | ImportStatement)
-
-
-def may_run_in_one_commit(statement: ParsedStatement, session: Session) -> bool:
-    """Tell whether a statement outside a transaction is first tried as one commit without locks (rule 55)."""
-    tree = statement.tree
-    if type(tree) in ROW_STATEMENTS:
-        return False
-    if isinstance(tree, CreateIndexStatement):
-        return not tree.is_concurrent
-    # No barrier stops nextval(), so the other options of a sequence need its lock.
-    is_owned_by = isinstance(tree, AlterSequenceStatement) and tree.options.is_only_owner
-    attaches_index = isinstance(tree, AlterPartitions) and tree.is_index
-    if is_owned_by or attaches_index or isinstance(tree, CreateSequenceStatement | CreateTriggerStatement | CommentStatement):
-        return session.settings.is_postgres_mode  # without locks, these are one commit anyway
-    is_drop = isinstance(tree, DropObjects) and tree.tag == "DROP TABLE"
-    return is_drop or isinstance(tree, CreateTableStatement | AlterStatement | DropIndexStatement)
 
 
 def is_always_serializable(statement: ParsedStatement) -> bool:

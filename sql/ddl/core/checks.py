@@ -15,7 +15,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -34,7 +34,6 @@ from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right, RoleDescrip
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, UndefinedObjectError
-from dsdb.sql.session.context.execution import TxnBlockNeededError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.enum_labels import EnumLabels
 
@@ -42,24 +41,19 @@ with deferrable_imports():
     from dsdb.sql.bind.definitions.virtual_columns import check_virtual_columns
     from dsdb.sql.catalog.transition import decode_target
 
-T = TypeVar("T")
 TYPE_FIELDS = ("types", "type_owners", "type_comments", "type_grants")
 """The lists of a database's descriptor that have entries for its enums."""
 PRESENT_USER = frozenset({"current_user", "session_user", "current_role"})
 """Words for the user in place of a role's name."""
 
 
-def checked(edit: Callable[[CatalogEditor], Awaitable[T]], session: SessionState) -> Callable[[CatalogEditor], Awaitable[T]]:
+def checked(edit: Callable[[CatalogEditor], Awaitable[None]], session: SessionState) -> Callable[[CatalogEditor], Awaitable[None]]:
     """Return an edit that also checks its changes, and commits only while the session has its locks."""
 
-    async def run(editor: CatalogEditor) -> T:
-        result = await edit(editor)
-        if editor.follow_ups and session.transaction is None:
-            raise TxnBlockNeededError
+    async def run(editor: CatalogEditor) -> None:
+        await edit(editor)
         check_changes(editor, session)
-        catalog = editor.catalog
-        editor.before_commit = lambda _: session.locks.deadline_under(catalog)
-        return result
+        editor.before_commit = lambda _: session.locks.deadline_under(editor.catalog)
 
     return run
 

@@ -18,8 +18,7 @@ Not here: what a commit checks without these locks (`catalog.compatibility`).
 """
 
 import math
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
+from collections.abc import Iterable, Iterator, Sequence
 
 import trio
 
@@ -34,17 +33,14 @@ from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.temporary import has_temporary
-from dsdb.sql.ddl.core.checks import checked
 from dsdb.sql.ddl.core.lock_holders import wait_for_holders
-from dsdb.sql.ddl.core.partition_rules import changes_partitions
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
 from dsdb.sql.ports.transactions import Isolation, StatementRetryError
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
 from dsdb.sql.session.locks.waits import LockTimer, wait_for_claim
 
-T = TypeVar("T")
 PATIENCE_S = 0.1
 """How long a change outside a transaction block first keeps later writers waiting in a queue.  It doubles with each try, so the
 change gets through."""
@@ -99,7 +95,7 @@ async def add_to_draft(editor: CatalogEditor, execution: Execution) -> None:
     Raises DeadlineExceededError or StatementRetryError if the statement must run again, and the errors of a wait for a lock.
     """
     changes = {**editor.missing_listings(), **editor.changes}
-    wanted = await _lacking(changes, execution)
+    wanted = await lacking_locks(changes, execution)
     if execution.exclusion is not None:
         exclude(wanted, execution.exclusion)
         wanted = []
@@ -117,45 +113,6 @@ async def add_to_draft(editor: CatalogEditor, execution: Execution) -> None:
             raise TableChangedError(error.message) from error
     for work in editor.follow_ups.values():
         await work(execution)
-
-
-class LocksNeededError(Exception):
-    """A change outside a transaction block must take more locks, and try again."""
-
-    def __init__(self, locks: Sequence[Lock]) -> None:
-        super().__init__(f"{len(locks)} locks")
-        self.locks = locks
-
-
-async def check_locked(changes: Changes, execution: Execution) -> None:
-    """Raise LocksNeededError if the session lacks locks for some changes."""
-    if wanted := await _lacking(changes, execution):
-        raise LocksNeededError(wanted)
-
-
-async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T]], execution: Execution, committed: Callable[[], None]) -> T:
-    """Outside a transaction block: check the rights for an edit, lock what it changes, and publish it.
-
-    Raises as `CatalogLeases.change` does.
-    """
-    checked_edit = checked(edit, execution.session)
-
-    async def locked_edit(editor: CatalogEditor) -> T:
-        result = await checked_edit(editor)
-        if changes_partitions(editor.changes) or has_temporary(editor.changes, editor.catalog):
-            raise TxnBlockNeededError
-        await check_locked({**editor.missing_listings(), **editor.changes}, execution)
-        return result
-
-    execution.release_catalog()
-    while True:
-        try:
-            result = await execution.services.catalogs.change(locked_edit, committed=committed)
-            execution.attempt.notices += execution.services.catalogs.format_warnings(execution.catalog)
-            return result
-        except LocksNeededError as error:
-            wanted = error.locks
-        await take(wanted, execution)
 
 
 class JobLocks:
@@ -246,7 +203,7 @@ def _has_writers(table: TableDescriptor) -> bool:
     return table.query is None or bool(table.triggers)
 
 
-async def _lacking(changes: Changes, execution: Execution) -> list[Lock]:
+async def lacking_locks(changes: Changes, execution: Execution) -> list[Lock]:
     """Return the locks that a session must still take for some changes."""
     if not changes or not _takes_locks(execution):
         return []

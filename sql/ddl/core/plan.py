@@ -7,12 +7,12 @@ Invariants:
 - A statement waits for the unfinished change of a table that it needs.  Outside a transaction block, DROP and TRUNCATE end that change
   instead.  In a transaction block they wait too, because the change would go on until COMMIT.
 
-Not here: changes of one table that take several steps (`dsdb.sql.ddl.tables.table_change`).
+Not here: which of the two it is (`ways`), and changes of one table that take several steps (`dsdb.sql.ddl.tables.table_change`).
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import NoReturn, TypeAlias, TypeVar
 
 import msgspec
 import trio
@@ -20,18 +20,16 @@ import trio
 from dsdb.sql.bind.context.effects import is_refused_in_txn_block
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
-from dsdb.sql.catalog.draft import NotAtOnceError
 from dsdb.sql.catalog.lock_modes import LockMode
-from dsdb.sql.catalog.temporary import has_temporary
-from dsdb.sql.ddl.core.checks import checked
+from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.lock_holders import wait_for_holders
-from dsdb.sql.ddl.core.locks import add_to_draft, commit_change
+from dsdb.sql.ddl.core.locks import add_to_draft, lacking_locks, take
+from dsdb.sql.ddl.core.ways import Way, busy_table, check_way, way_of, ways_of_edit
 from dsdb.sql.errors import LockNotAvailableError, SqlError
-from dsdb.sql.locks.lock_rows import table_lock
+from dsdb.sql.locks.lock_rows import Lock, table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.timeline import Blocker, waiting_for_lock
 
@@ -57,50 +55,71 @@ class DdlPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Change the catalogue, or the open transaction's draft of it."""
-        if not execution.is_in_txn_block and execution.catalog.temporary_schema_id is not None and not is_refused_in_txn_block(self._tag):
-            await self._check_is_shared(execution)
         edit = partial(self._edit, execution)
-        if execution.is_in_txn_block:
-            editor = draft_editor(execution)
-            notices = await checked(edit, execution.session)(editor)
-            busy = busy_table(editor)
-            if busy is not None:
-                await wait_idle(busy, execution)
-            await add_to_draft(editor, execution)
-            self.is_writing |= bool(editor.follow_ups)
-        else:
-            notices = await commit_change(edit, execution, execution.session.note_commit)
+        if not execution.is_in_txn_block:
+            if execution.catalog.temporary_schema_id is not None and not is_refused_in_txn_block(self._tag):
+                await run_edit(partial(self._try_beside_temporary, execution), draft_editor(execution), execution)
+            return Result(self._tag, notices=await commit_change(edit, execution, execution.session.note_commit))
+        editor = draft_editor(execution)
+        notices = await run_edit(edit, editor, execution)
+        check_changes(editor, execution.session)
+        if (busy := busy_table(editor)) is not None:
+            await wait_idle(busy, execution)
+        await add_to_draft(editor, execution)
+        self.is_writing |= bool(editor.follow_ups)
         return Result(self._tag, notices=notices)
 
-    async def _check_is_shared(self, execution: Execution) -> None:
-        """Raise TxnBlockNeededError if the statement may be about temporary objects, which only the draft of a transaction has.
+    async def _try_beside_temporary(self, execution: Execution, trial: CatalogEditor) -> None:
+        """Show in an editor whether the statement may be about temporary objects, which only the draft of a transaction has.
 
         DROP and TRUNCATE of other objects stay outside a transaction block, because only there they end an unfinished change without
         waiting for it.
         """
-        if not self._tag.startswith(("DROP", "TRUNCATE")):
-            raise TxnBlockNeededError
-        trial = draft_editor(execution)
-        await self._edit(execution, trial)
-        if has_temporary(trial.changes, execution.catalog):
-            raise TxnBlockNeededError
+        if self._tag.startswith(("DROP", "TRUNCATE")):
+            await self._edit(execution, trial)
+        else:
+            trial.needs_draft = True
 
 
-def check_is_online(editor: CatalogEditor, execution: Execution) -> None:
-    """Raise TxnBlockNeededError if other statements could no longer use an edited table, or another change is under way."""
-    for old, new in () if execution.is_in_txn_block else editor.changes.values():
-        if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
-            is_only_listed = msgspec.structs.replace(old, version=new.version, referenced_by=new.referenced_by) == new
-            if not is_only_listed and (old.pending or not can_coexist(old, new)):
-                raise TxnBlockNeededError
+class Obstacle(msgspec.Struct, frozen=True):
+    """What an edit returns if the statement must first wait: for the unfinished change of a table, or else for locks."""
+
+    table: TableDescriptor | None = None
+    locks: Sequence[Lock] = ()
 
 
-def need_txn_block(execution: Execution) -> None:
-    """Raise TxnBlockNeededError or NotAtOnceError unless a statement runs in a transaction that may take locks and any time."""
-    if not execution.is_in_txn_block:
-        raise TxnBlockNeededError
-    if execution.exclusion is not None:
-        raise NotAtOnceError
+async def run_edit(edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor, execution: Execution) -> T:
+    """Make a statement's edit, and check that the statement runs in a way that can publish it.  Raises as `check_way` does."""
+    result = await edit(editor)
+    if way_of(execution) is not Way.DRAFT:
+        check_way((Way.ONLINE, Way.DRAFT) if isinstance(result, Obstacle) else ways_of_edit(editor), execution)
+    return result
+
+
+async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T | Obstacle]], execution: Execution, committed: Callable[[], None]) -> T:
+    """Outside a transaction block: check the rights for an edit, lock what it changes, and publish it.
+
+    Raises as `run_edit` and `CatalogLeases.change` do, and the errors of a wait for a lock.
+    """
+    catalogs, session = execution.services.catalogs, execution.session
+
+    async def locked_edit(editor: CatalogEditor) -> T | Obstacle:
+        result: T | Obstacle = await run_edit(edit, editor, execution)
+        if not isinstance(result, Obstacle):
+            check_changes(editor, session)
+            if wanted := await lacking_locks({**editor.missing_listings(), **editor.changes}, execution):
+                result = Obstacle(locks=wanted)
+        if isinstance(result, Obstacle):
+            editor.discard()
+        editor.before_commit = lambda _: session.locks.deadline_under(editor.catalog)
+        return result
+
+    execution.release_catalog()
+    give_up_at = deadline_of(execution)
+    while isinstance(result := await catalogs.change(locked_edit, committed=committed), Obstacle):
+        await (take(result.locks, execution) if result.table is None else wait_for_change(result.table, execution, give_up_at))
+    execution.attempt.notices += catalogs.format_warnings(execution.catalog)
+    return result
 
 
 async def edit_draft(change: Callable[[CatalogEditor], None], execution: Execution) -> None:
@@ -111,14 +130,6 @@ async def edit_draft(change: Callable[[CatalogEditor], None], execution: Executi
         return ()
 
     await DdlPlan("", edit).run(execution)
-
-
-class BusyTableError(Exception):
-    """Another statement is changing a table that this one needs."""
-
-    def __init__(self, table: TableDescriptor) -> None:
-        super().__init__(table.name)
-        self.table = table
 
 
 class _Watched(Catalog):
@@ -143,45 +154,35 @@ class _Watched(Catalog):
         return found
 
 
-async def edit_idle(edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor) -> T:
-    """Call a function that edits tables.  Raises BusyTableError if it has looked at one with an unfinished change."""
+async def edit_idle(edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor) -> T | Obstacle:
+    """Call a function that edits tables.  Return an Obstacle if it has looked at one with an unfinished change."""
     catalog = editor.catalog
     seen = editor.catalog = _Watched(catalog)
     try:
         found = await edit(editor)
-    except SqlError as error:
+    except SqlError:
         # It may be wrong: for instance, a column that is being added exists, but is hidden.
         if seen.busy is not None:
-            raise BusyTableError(seen.busy) from error
+            return Obstacle(seen.busy)
         raise
     finally:
         editor.catalog = catalog
     busy = seen.busy or busy_table(editor)
-    if busy is not None:
-        raise BusyTableError(busy)
-    return found
+    return found if busy is None else Obstacle(busy)
 
 
-def busy_table(editor: CatalogEditor) -> TableDescriptor | None:
-    """Return a table with an unfinished change that an editor changes; None if there is none."""
-    return next((old for old, _ in editor.changes.values() if isinstance(old, TableDescriptor) and old.pending), None)
+async def wait_idle(table: TableDescriptor, execution: Execution) -> NoReturn:
+    """Wait, within a transaction block, for the end of a table's unfinished change.
 
-
-async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
-    """Wait, within a transaction block, until no other change of a table is unfinished.
-
-    Raises LockNotAvailableError; DeadlineExceededError after a wait, because the transaction uses an older version of the table.
+    Raises LockNotAvailableError; else DeadlineExceededError, because the transaction uses an older version of the table.
     """
-    if table.pending and execution.exclusion is not None:
-        raise NotAtOnceError
-    if table.pending:
-        execution.release_catalog()  # otherwise the change would wait for this statement
-        give_up_at = deadline_of(execution)
-        if execution.session.settings.is_postgres_mode:
-            # The change may be waiting for this transaction, and the search for deadlocks sees only this kind of wait.
-            await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda desc: (desc.transaction,))
-        await wait_for_change(table, execution, give_up_at)
-        raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
+    execution.release_catalog()  # otherwise the change would wait for this statement
+    give_up_at = deadline_of(execution)
+    if execution.session.settings.is_postgres_mode:
+        # The change may be waiting for this transaction, and the search for deadlocks sees only this kind of wait.
+        await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda desc: (desc.transaction,))
+    await wait_for_change(table, execution, give_up_at)
+    raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
 
 
 def deadline_of(execution: Execution) -> float:

@@ -17,14 +17,15 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.ddl.core.checks import new_owner_id, role_id_of
 from dsdb.sql.ddl.core.objects import CatalogObject, Place, place_of
-from dsdb.sql.ddl.core.plan import DdlPlan, check_is_online
+from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.core.removal import remove_objects
+from dsdb.sql.ddl.core.ways import note_disturbed_tables
 from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.graph import ObjectGraph
 from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.errors import InsufficientPrivilegeError, ObjectInUseError
 from dsdb.sql.parse.rights.grants import OwnedStatement
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 
 
@@ -63,7 +64,7 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
         owned = [each for each in (*Database.every(place), *objects) if each.owner_id in ids and each.has_own_owner]
         if statement.new_owner is not None:
             owner_id = new_owner_id(statement.new_owner, editor, session)
-            await reassign_subscriptions(ids, owner_id, execution)
+            await reassign_subscriptions(ids, owner_id, editor, execution)
             for each in (*owned, *[each for each in Tablespace.every(place) if each.owner_id in ids]):
                 each.set_owner(editor, owner_id)
             return ()
@@ -74,7 +75,7 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             _revoke_all(each, ids, editor)
         notices = await remove_objects(owned, graph, editor, cascade=statement.cascade)
         editor.excused.update(editor.changes)
-        check_is_online(editor, execution)
+        note_disturbed_tables(editor, execution)
         return notices
 
     return DdlPlan("REASSIGN OWNED" if statement.new_owner is not None else "DROP OWNED", edit)
@@ -94,8 +95,8 @@ async def present_subscriptions(execution: Execution) -> list[Subscription]:
     return await _locked(found, execution) if transaction is not None and transaction.has_written else found
 
 
-async def reassign_subscriptions(role_ids: Collection[int], owner_id: int, execution: Execution) -> None:
-    """Give the subscriptions of some roles to another one.  Raises InsufficientPrivilegeError, TxnBlockNeededError, PortError."""
+async def reassign_subscriptions(role_ids: Collection[int], owner_id: int, editor: CatalogEditor, execution: Execution) -> None:
+    """Give the subscriptions of some roles to another one.  Raises InsufficientPrivilegeError, PortError."""
     owned = [each for each in await present_subscriptions(execution) if each.owner_id in role_ids and each.owner_id != owner_id]
     if not owned:
         return
@@ -104,7 +105,8 @@ async def reassign_subscriptions(role_ids: Collection[int], owner_id: int, execu
         message = f'permission denied to change owner of subscription "{owned[0].name}"'
         raise InsufficientPrivilegeError(message, hint="Only a superuser can own one, or give it away.")
     if transaction is None:
-        raise TxnBlockNeededError
+        editor.needs_draft = True
+        return
     for each in await _locked(owned, execution):
         if each.owner_id in role_ids:
             # Without its node in the row, the run ends, and the next one has the new owner.

@@ -44,7 +44,7 @@ from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.routines.invoke import language_named
 from dsdb.sql.routines.python.trust import trust
 from dsdb.sql.session.commands.settings import check_may_set
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.session.state.session_state import SessionState, changeable_setting
 from dsdb.sql.text.backslash_strings import STANDARD_STRINGS
@@ -108,8 +108,6 @@ class CreateRoutinePlan(DdlPlan):
 
     async def run(self, execution: Execution) -> Result:
         """Create the routine in the draft of a transaction, so that others see it only if its body passes."""
-        if not execution.is_in_txn_block:
-            raise TxnBlockNeededError
         result = await super().run(execution)
         routine = execution.catalog.routine_by_id(self._routine_id)
         assert routine is not None, "just created"

@@ -25,9 +25,10 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.not_nulls import with_fixed_names
+from dsdb.sql.catalog.table_fields import changes_shared_fields
 from dsdb.sql.catalog.transition import Step, Work, WorkKind, has_work, next_step
 from dsdb.sql.ddl.core.objects import GraphOf
-from dsdb.sql.ddl.core.plan import need_txn_block, wait_idle
+from dsdb.sql.ddl.core.ways import Way, way_of
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.column_types import allow_nan, check_foreign_keys, set_type, with_new_columns
 from dsdb.sql.ddl.tables.columns import (
@@ -99,7 +100,7 @@ from dsdb.sql.parse.schema.alter_actions import (
 )
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, ForeignKey, Unique
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 
@@ -138,18 +139,20 @@ class AlterTablePlan:
             find_table(statement.name, binder.catalog, binder.session)
 
     async def run(self, execution: Execution) -> Result:
-        """Change the table.  Raises TxnBlockNeededError outside a transaction block if the change needs one, and no job."""
-        tag = f"ALTER {self._statement.kind}"
-        plan = TableChangePlan(tag, partial(self._edit, execution), self._binder)
+        """Change the table."""
+        rewritten: list[Alteration] = []
+        plan = TableChangePlan(f"ALTER {self._statement.kind}", partial(self._edit, execution, rewritten.append), self._binder)
         try:
             result = await plan.run(execution)
-            self.is_writing = plan.is_writing
-            return result
-        except _RewriteError as error:
-            alteration = error.alteration
         except (NotNullViolationError, CheckViolationError) as error:
             raise error_of_old_row(error) from error
-        await wait_idle(alteration.first, execution)
+        self.is_writing = plan.is_writing
+        for alteration in rewritten:
+            await self._rewrite(alteration, execution)
+            result.notices = tuple(alteration.notices)
+        return result
+
+    async def _rewrite(self, alteration: Alteration, execution: Execution) -> None:
         # Writing all rows may take long, and must not delay other schema changes.
         await execution.check_and_release_catalog()
         self.is_writing = True
@@ -160,9 +163,11 @@ class AlterTablePlan:
             assert child is not None, "it refers to the altered table"
             if await has_rows(child, execution):
                 await TableWork(child, binder, execution.services, TxnBlockChunks(execution)).do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))
-        return Result(tag, notices=tuple(alteration.notices))
 
-    async def _edit(self, execution: Execution, editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
+    async def _edit(
+        self, execution: Execution, ask_rewrite: Callable[[Alteration], None], editor: CatalogEditor
+    ) -> TableChange | tuple[Notice, ...]:
+        """Return the change of the table.  If a transaction block must write all rows again, ask for that instead."""
         statement = self._statement
         try:
             table = find_table(statement.name, editor.catalog, self._binder.session)
@@ -170,12 +175,10 @@ class AlterTablePlan:
             if not statement.if_exists:
                 raise
             return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
-        if (
-            table.child_generation
-            and editor.catalog.inheritors(table.table_id)
-            and any(reaches_children(each, table) for each in statement.actions)
-        ):
-            need_txn_block(execution)  # its first child may be younger than this plan
+        has_children = table.child_generation > 0 and bool(editor.catalog.inheritors(table.table_id))
+        if has_children and way_of(execution) is not Way.DRAFT and any(reaches_children(each, table) for each in statement.actions):
+            editor.needs_draft = True  # its first child is younger than the catalogue by which the way was chosen
+            return ()
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog), self._graph_of)
         await self._apply(alteration)
         if alteration.names_not_null:
@@ -184,22 +187,13 @@ class AlterTablePlan:
         check_foreign_keys(alteration)
         if not execution.is_in_txn_block:
             return change_outside_txn_block(alteration)
-        if is_rewritten_in_txn_block(alteration):
-            # Like an online change, one at once (rule 55) avoids a rewrite if it can, for changefeeds and reads of the past.
-            if execution.exclusion is not None and not needs_statement_job(
-                change := change_outside_txn_block(alteration), alteration.binder
-            ):
-                return change
-            raise _RewriteError(alteration)
-        return TableChange(table, alteration.table, tuple(alteration.notices), reduced=alteration.reduced)
-
-
-class _RewriteError(Exception):
-    """The table cannot be changed without writing its rows again."""
-
-    def __init__(self, alteration: Alteration) -> None:
-        super().__init__(alteration.table.name)
-        self.alteration = alteration
+        if not is_rewritten_in_txn_block(alteration):
+            return TableChange(table, alteration.table, tuple(alteration.notices), reduced=alteration.reduced)
+        # Like an online change, one at once (rule 55) avoids a rewrite if it can, for changefeeds and reads of the past.
+        if execution.exclusion is not None and not needs_statement_job(change := change_outside_txn_block(alteration), alteration.binder):
+            return change
+        ask_rewrite(alteration)
+        return ()
 
 
 def _pass_of(action: AlterAction | Constraint) -> _Pass:
@@ -313,16 +307,17 @@ def is_rewritten_in_txn_block(alteration: Alteration) -> bool:
 
 
 def change_outside_txn_block(alteration: Alteration) -> TableChange:
-    """Return the change for a statement that commits by itself.  Raises TxnBlockNeededError if it needs a transaction, and no job."""
+    """Return the change for a statement that commits by itself."""
     first, notices = alteration.first, tuple(alteration.notices)
-    if not (alteration.is_rewritten or alteration.changes_access or _reuses_names(alteration) or _fills_with_other_default(alteration)):
+    is_whole = alteration.is_rewritten or changes_shared_fields(first, alteration.table)
+    if not (is_whole or _reuses_names(alteration) or _fills_with_other_default(alteration)):
         target = with_new_columns(alteration) if alteration.converted else alteration.table
         if target is not None and _has_right_steps(alteration, target):
             return TableChange(first, target, notices)
     if is_rewritten_in_txn_block(alteration) or has_work(alteration.reduced, alteration.table):
         last = with_new_indexes(alteration.table) if is_rewritten_in_txn_block(alteration) else alteration.table
         return TableChange(first, msgspec.structs.replace(first, next_index_id=last.next_index_id), notices, altered=last)
-    raise TxnBlockNeededError
+    return TableChange(first, alteration.table, notices, has_steps=False)
 
 
 def _reuses_names(alteration: Alteration) -> bool:

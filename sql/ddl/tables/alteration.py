@@ -37,8 +37,6 @@ class Alteration:
         """Expressions over the columns of `first` that compute other values for older rows, by column id."""
         self.added: dict[int, ColumnDescriptor] = {}
         """New columns as they were defined, by id.  Older rows get this default, also if a later action sets another one."""
-        self.changes_access = False
-        """Whether `set_access` was called."""
         self.reduced = table
         """The table after the actions that drop something or change types, and before those that add something."""
 
@@ -66,9 +64,8 @@ class Alteration:
         return f"column {column.name} of table {self.table.name}"
 
     def set_access(self, **changes: object) -> None:
-        """Change the owner, row security, triggers or auditing, also in the version that steps begin with: they take these from it."""
-        self.table, self.reduced = (msgspec.structs.replace(table, **changes) for table in (self.table, self.reduced))
-        self.changes_access = True
+        """Change the owner, row security, triggers or auditing."""
+        self.table = msgspec.structs.replace(self.table, **changes)
 
     @property
     def names_not_null(self) -> bool:

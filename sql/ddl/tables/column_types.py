@@ -31,7 +31,7 @@ from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.ddl.core.partition_rules import refuse_key_column
-from dsdb.sql.ddl.core.plan import edit_draft, need_txn_block
+from dsdb.sql.ddl.core.plan import edit_draft
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.dependents import check_no_view_uses
 from dsdb.sql.ddl.tables.policies import check_policies_fit
@@ -91,7 +91,6 @@ async def allow_nan(action: AllowNan, alteration: Alteration) -> None:
     """Let a column hold NaN, and the generated columns that use it.  Older rows are converted when they are read."""
     named, first = alteration.column(action.column), alteration.first
     nan_type(named.type)
-    need_txn_block(alteration.execution)
     alteration.editor.follow_ups[first.table_id] = partial(_retype_views, first)
     for column in [named, *[each for each in alteration.table.columns if each.generated and named.name in columns_in(each.generated)]]:
         if (new_type := with_nan(column.type)) != column.type:

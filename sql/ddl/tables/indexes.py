@@ -42,7 +42,7 @@ from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters, SetTablespace
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexAllStatement, ReindexStatement
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 _NEW_SUFFIX = "_ccnew"
@@ -76,12 +76,9 @@ class DropIndexPlan:
         self._binder, self._graph_of = binder, graph_of
 
     async def run(self, execution: Execution) -> Result:
-        """Drop the indexes.  Raises TxnBlockNeededError for several outside a transaction block, so that all are dropped or none."""
-        names = self._distinct_names(execution.catalog)
-        if len(names) > 1 and not execution.is_in_txn_block:
-            raise TxnBlockNeededError
+        """Drop the indexes.  Several have a transaction, so that all are dropped or none."""
         notices: list[Notice] = []
-        for name in names:
+        for name in self._distinct_names(execution.catalog):
             notices += (await TableChangePlan("DROP INDEX", partial(self._edit, execution, name), self._binder).run(execution)).notices
         return Result("DROP INDEX", notices=tuple(notices))
 

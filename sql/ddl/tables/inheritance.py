@@ -21,7 +21,6 @@ from dsdb.sql.catalog.descriptors import CheckDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of, with_parents
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ddl.core.objects import GraphOf
-from dsdb.sql.ddl.core.plan import need_txn_block
 from dsdb.sql.ddl.tables.alter import AlterTablePlan, apply_all
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.constraints import validate_constraint
@@ -64,7 +63,6 @@ class ParentChangePlan:
 
     async def run(self, execution: Execution) -> Result:
         """Change the parent, and then its descendants."""
-        need_txn_block(execution)
         first = execution.catalog
         result = await self._inner.run(execution)
         parent = execution.catalog.family(self._table_id)[0]

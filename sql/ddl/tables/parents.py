@@ -23,7 +23,7 @@ from dsdb.sql.catalog.descriptors import CheckDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of, with_parents
 from dsdb.sql.catalog.not_nulls import find_not_null, lacks_not_null, with_not_null
 from dsdb.sql.ddl.core.partition_rules import note_partitions
-from dsdb.sql.ddl.core.plan import edit_draft, need_txn_block
+from dsdb.sql.ddl.core.plan import edit_draft
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.create import plan_create_table
 from dsdb.sql.errors import (
@@ -56,7 +56,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     ValidateConstraint,
 )
 from dsdb.sql.parse.schema.constraints import Check, Exclusion, Unique
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.text.names import quoted_name
 
@@ -83,8 +83,6 @@ class CreateChildPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Create the table, and then change its parents: one change of both would hide that a foreign key makes a parent list it."""
-        if not execution.is_in_txn_block:
-            raise TxnBlockNeededError
         definition = self._create.definition
         known = {each.table_id for each in execution.catalog.inheritors(definition.inherits_from[0])}
         result = await self._inner.run(execution)
@@ -102,7 +100,6 @@ def _note_child(child: TableDescriptor, editor: CatalogEditor) -> None:
 
 def set_parent(action: SetParent, alteration: Alteration) -> None:
     """Let a table inherit from another, or no longer."""
-    need_txn_block(alteration.execution)
     table, editor = alteration.table, alteration.editor
     parent, parents = find_table(action.parent, editor.catalog, alteration.binder.session), parents_of(table, editor.catalog)
     if table.query is not None:

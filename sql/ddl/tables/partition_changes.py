@@ -20,7 +20,8 @@ from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.catalog.not_nulls import lacks_not_null
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ddl.core.objects import GraphOf
-from dsdb.sql.ddl.core.plan import edit_draft, need_txn_block
+from dsdb.sql.ddl.core.plan import edit_draft
+from dsdb.sql.ddl.core.ways import Way, check_way
 from dsdb.sql.ddl.tables.alter import AlterTablePlan, apply_all
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.constraints import add_primary_key, drop_primary_key
@@ -68,7 +69,7 @@ class PartitionedChangePlan:
 
     async def run(self, execution: Execution) -> Result:
         """Change the partitioned tables, and then their partitions."""
-        need_txn_block(execution)
+        check_way((Way.DRAFT,), execution)  # the table may be younger than the catalogue by which the way was chosen
         first, following = execution.catalog, PartitionChanges(self._binder, self._graph_of, execution)
         result = await self._inner.run(execution)
         for table_id in self._ids:

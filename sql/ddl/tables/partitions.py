@@ -45,7 +45,7 @@ from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.core.partition_rules import note_partitions
-from dsdb.sql.ddl.core.plan import draft_editor, edit_draft, need_txn_block
+from dsdb.sql.ddl.core.plan import draft_editor, edit_draft
 from dsdb.sql.ddl.tables.create import new_table
 from dsdb.sql.ddl.tables.indexes import named_index
 from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
@@ -67,7 +67,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_table import AlterPartitions
 from dsdb.sql.parse.schema.partitions import BoundClause
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.table_rows import Row
@@ -87,8 +87,6 @@ class CreatePartitionPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Create the table, and check that the default partition has none of its rows."""
-        if not execution.is_in_txn_block:
-            raise TxnBlockNeededError
         create, statement = self._create, self._create.partition
         assert statement is not None, "PARTITION OF"
         assert statement.bound is not None, "PARTITION OF"
@@ -174,12 +172,11 @@ class AlterPartitionsPlan:
         statement, binder = self._statement, self._binder.for_catalog(execution.catalog)
         if statement.if_exists and binder.names.relation(statement.name) is None and binder.names.index(statement.name) is None:
             return Result(statement.tag, notices=(Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),))
-        if statement.detaching == "CONCURRENTLY" and execution.is_in_txn_block and (execution.caller is not None or not execution.is_alone):
+        if statement.detaching == "CONCURRENTLY" and (execution.caller is not None or not execution.is_alone):
             raise ActiveTransactionError("ALTER TABLE ... DETACH CONCURRENTLY cannot run inside a transaction block")
-        if statement.is_index and execution.is_in_txn_block:
+        if statement.is_index:
             await edit_draft(partial(_attach_index, statement, binder), execution)
             return Result(statement.tag)
-        need_txn_block(execution)
         parent, table = [binder.names.table(name) for name in (statement.name, statement.partition)]
         binder.access.check_owner(parent)
         if parent.partition_key is None:

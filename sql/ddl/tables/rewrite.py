@@ -18,6 +18,7 @@ from dsdb.sql.bind.definitions.type_changes import bind_old_rows
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import IndexGarbage
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.published_cuts import last_cut
@@ -25,6 +26,7 @@ from dsdb.sql.catalog.published_tables import sent_as
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
+from dsdb.sql.ddl.core.plan import run_edit
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.ddl.tables.row_copies import copy_for_streams, with_new_indexes
@@ -57,10 +59,14 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     needs_copy = not (execution.is_alone and execution.caller is None) and bool(
         sent_as(old, editor.catalog) or sent_as(new, editor.catalog)
     )
-    editor.replace_table(old, _replace(new, version=old.version + 1, next_index_id=new.next_index_id + needs_copy))
-    editor.discarded += [IndexGarbage(old.database_id, old.table_id, new.next_index_id)] * needs_copy
-    check_changes(editor, execution.session)
-    follow_table_change(old, new, editor, execution.session)
+
+    async def replace_table(editor: CatalogEditor) -> None:
+        editor.replace_table(old, _replace(new, version=old.version + 1, next_index_id=new.next_index_id + needs_copy))
+        editor.discarded += [IndexGarbage(old.database_id, old.table_id, new.next_index_id)] * needs_copy
+        check_changes(editor, execution.session)
+        follow_table_change(old, new, editor, execution.session)
+
+    await run_edit(replace_table, editor, execution)
     await add_to_draft(editor, execution)
     table = execution.catalog.table_by_id(old.table_id)
     assert table is not None, "replaced above"

@@ -23,7 +23,6 @@ from dsdb.sql.catalog.published_cuts import last_cut
 from dsdb.sql.catalog.published_tables import sent_as
 from dsdb.sql.catalog.row_layouts import known_layouts, layout_column
 from dsdb.sql.catalog.stored.collation_versions import without_versions
-from dsdb.sql.ddl.core.plan import need_txn_block
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.loads import Load
@@ -89,7 +88,6 @@ class _FieldRemoval:
         """The id of a row type, and the name of a field."""
 
     async def __call__(self, execution: Execution) -> None:
-        need_txn_block(execution)
         table = execution.catalog.table_by_id(self._old.table_id)
         if table is None or table.partition_key is not None:
             return

@@ -1,9 +1,8 @@
 """Changes one table: ALTER TABLE, CREATE INDEX, DROP INDEX.
 
-    edit(catalogue) ─▶ old and new version of the table ─┬─ in a block:  the draft gets the new version, the work is done in the transaction
-                                                         ├─ at once:     the same, in a block of its own, if the table is small and idle
-                                                         └─ else:        online, in steps that other statements survive (`transition`)
-                                                                         or in one transaction of a job (`statement_job`)
+    edit(catalogue) ─▶ old and new version ─┬─ DRAFT, ONE_COMMIT  the draft gets the new version, and the transaction does the work
+                       (`core.ways`)        ├─ ONLINE             one version, or a job with steps that other statements survive
+                                            └─ STATEMENT_JOB      a job runs the statement in one transaction
 
 Invariants:
 - The statement returns when every node uses the new version, and all its work is done.
@@ -25,12 +24,13 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import NotAtOnceError
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, SchemaJob
-from dsdb.sql.catalog.temporary import has_temporary
+from dsdb.sql.catalog.table_fields import changes_shared_fields, with_shared_fields
 from dsdb.sql.catalog.transition import Work, WorkKind, has_work, next_step
 from dsdb.sql.ddl.core.checks import check_changes
-from dsdb.sql.ddl.core.locks import add_to_draft, check_locked, commit_change
+from dsdb.sql.ddl.core.locks import add_to_draft, lacking_locks
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
-from dsdb.sql.ddl.core.plan import BusyTableError, deadline_of, draft_editor, edit_idle, wait_for_change, wait_idle
+from dsdb.sql.ddl.core.plan import Obstacle, commit_change, draft_editor, edit_idle, run_edit, wait_idle
+from dsdb.sql.ddl.core.ways import Way
 from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
 from dsdb.sql.ddl.tables.online.job_versions import begin_change, begin_statement_job
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange, is_cancelled
@@ -39,7 +39,7 @@ from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.row_types import follow_table_change, is_row_type_used
 from dsdb.sql.errors import NotNullViolationError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import SpanScan
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import rows_of
@@ -63,6 +63,8 @@ class TableChange(msgspec.Struct, frozen=True):
     notices: tuple[Notice, ...] = ()
     reduced: TableDescriptor | None = None
     altered: TableDescriptor | None = None
+    has_steps: bool = True
+    """False if only a transaction can make the change, and it has no work that would be worth a job."""
 
 
 TableEdit: TypeAlias = Callable[[CatalogEditor], Awaitable[TableChange | tuple[Notice, ...]]]
@@ -88,95 +90,122 @@ class TableChangePlan:
         if execution.is_in_txn_block:
             return await self._run_in_txn_block(execution)
         if execution.catalog.temporary_schema_id is not None:
-            editor = draft_editor(execution)
-            found = await self._edit(editor)
-            is_temporary = isinstance(found, TableChange) and found.old.schema_id == execution.catalog.temporary_schema_id
-            if is_temporary or has_temporary(editor.changes, execution.catalog):
-                raise TxnBlockNeededError
-        execution.release_catalog()
+            await run_edit(self._try_beside_temporary, draft_editor(execution), execution)
         return await self._run_online(execution)
+
+    async def _try_beside_temporary(self, trial: CatalogEditor) -> None:
+        """Show in an editor whether the table is temporary.  Only the draft of a transaction has it then."""
+        found = await self._edit(trial)
+        trial.needs_draft |= isinstance(found, TableChange) and found.old.schema_id == trial.catalog.temporary_schema_id
 
     async def _run_in_txn_block(self, execution: Execution) -> Result:
         editor = draft_editor(execution)
-        try:
+        works: list[tuple[TableDescriptor, Work]] = []
+
+        async def edit(editor: CatalogEditor) -> TableChange | tuple[Notice, ...] | Obstacle:
             change = await edit_idle(self._edit, editor)
-        except BusyTableError as error:
-            await wait_idle(error.table, execution)
-            raise
+            if isinstance(change, TableChange):
+                works[:], versions = _all_work(change)
+                editor.replace_table(change.old, msgspec.structs.replace(_with_fills_noted(versions), version=change.old.version + 1))
+                check_changes(editor, execution.session)
+                follow_table_change(change.old, versions[-1], editor, execution.session)
+            return change
+
+        change = await run_edit(edit, editor, execution)
+        if isinstance(change, Obstacle):
+            assert change.table is not None, "only `add_to_draft` asks for locks here"
+            await wait_idle(change.table, execution)
         if not isinstance(change, TableChange):
             return Result(self._tag, notices=change)
-        works, versions = _all_work(change)
-        noted = _with_fills_noted(versions)
-        editor.replace_table(change.old, msgspec.structs.replace(noted, version=change.old.version + 1))
-        check_changes(editor, execution.session)
-        follow_table_change(change.old, versions[-1], editor, execution.session)
         await add_to_draft(editor, execution)
         self.is_writing |= bool(editor.follow_ups)
         if works:
-            binder = self._binder.for_catalog(execution.catalog)
-            # The work may take long, and must not delay other schema changes.
-            await execution.check_and_release_catalog()
-            self.is_writing = True
-            stored = await _first_rows(change.old, execution, FEW_ROWS_MAX + 1)
-            is_whole = len(stored) <= FEW_ROWS_MAX and all(work.kind is not WorkKind.FILL_COLUMN for _, work in works)
-            for table, work in works if stored else ():
-                await TableWork(table, binder, execution.services, TxnBlockChunks(execution), stored=stored if is_whole else None).do(work)
+            await self._work_in_txn_block(change.old, works, execution)
         return Result(self._tag, notices=change.notices)
+
+    async def _work_in_txn_block(self, old: TableDescriptor, works: Sequence[tuple[TableDescriptor, Work]], execution: Execution) -> None:
+        binder = self._binder.for_catalog(execution.catalog)
+        # The work may take long, and must not delay other schema changes.
+        await execution.check_and_release_catalog()
+        self.is_writing = True
+        stored = await _first_rows(old, execution, FEW_ROWS_MAX + 1)
+        is_whole = len(stored) <= FEW_ROWS_MAX and all(work.kind is not WorkKind.FILL_COLUMN for _, work in works)
+        for table, work in works if stored else ():
+            await TableWork(table, binder, execution.services, TxnBlockChunks(execution), stored=stored if is_whole else None).do(work)
 
     async def _run_online(self, execution: Execution) -> Result:
         services, session = execution.services, execution.session
-        notices: tuple[Notice, ...] = ()
-        found: SchemaJob | None = None
-        versions: tuple[TableDescriptor, TableDescriptor] | None = None
+        begun = _Begun(())
         claim: Claim[SchemaJob] | None = None
 
-        async def begin(editor: CatalogEditor) -> None:
-            nonlocal notices, found, versions
-            found = None
-            change = await edit_idle(self._edit, editor)
-            versions = (change.old, change.altered or change.new) if isinstance(change, TableChange) else None
-            if isinstance(change, TableChange) and is_row_type_used(change.old, change.new, editor.catalog):
-                raise TxnBlockNeededError
-            if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
-                check_partition_change(change.old, change.altered or change.new, editor)
-                await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
-            if isinstance(change, TableChange) and needs_statement_job(change, self._binder.for_catalog(editor.catalog)):
-                if len(execution.parameters) > len(STATEMENT_VALUES):
-                    raise TxnBlockNeededError  # another node could not run the statement
-                editor.clear()
-                notices, found = change.notices, begin_statement_job(editor, change.old, change.new, statement_of(execution), services)
-            elif isinstance(change, TableChange):
-                await _check_new_columns(change, services)
-                notices, found = change.notices, begin_change(editor, change.old, change.new, execution.text, services)
-            else:
-                notices = change
+        async def begin(editor: CatalogEditor) -> Obstacle | None:
+            nonlocal begun
+            found = await self._begin(editor, execution)
+            if isinstance(found, Obstacle):
+                return found
+            begun = found
+            return None
 
         def committed() -> Claim[SchemaJob] | None:
             nonlocal claim
-            if found is None:
+            if begun.job is None:
                 session.note_commit()
             else:
-                claim = Claim(found, found.node_id, services.begin)
+                claim = Claim(begun.job, begun.job.node_id, services.begin)
             return claim
 
-        give_up_at = deadline_of(execution)
-        while True:
-            try:
-                await _commit_with_heartbeats(begin, execution, committed)
-                break
-            except BusyTableError as error:
-                await wait_for_change(error.table, execution, give_up_at)
-            except BaseException as error:
-                if claim is None or not (is_cancelled() or isinstance(error, UnknownOutcomeError)):
-                    raise
-                break  # the job has begun, so it must be led to its end; it sees the cancellation itself
+        try:
+            await _commit_with_heartbeats(begin, execution, committed)
+        except BaseException as error:
+            # A job that has begun must be led to its end.  It sees the cancellation itself.
+            if claim is None or not (is_cancelled() or isinstance(error, UnknownOutcomeError)):
+                raise
         if claim is not None:
-            await OnlineChange(claim, services, client=execution, committed=session.note_commit, versions=versions).run()
-        return Result(self._tag, notices=notices)
+            await OnlineChange(claim, services, client=execution, committed=session.note_commit, versions=begun.versions).run()
+        return Result(self._tag, notices=begun.notices)
+
+    async def _begin(self, editor: CatalogEditor, execution: Execution) -> "_Begun | Obstacle":
+        """Outside a transaction block: put the first version of the change into the editor, or note that it needs a draft."""
+        change = await edit_idle(self._edit, editor)
+        if not isinstance(change, TableChange):
+            return change if isinstance(change, Obstacle) else _Begun(change)
+        old, last, services = change.old, change.altered or change.new, execution.services
+        way = way_of_change(
+            change, self._binder.for_catalog(editor.catalog), has_parameters=len(execution.parameters) > len(STATEMENT_VALUES)
+        )
+        if way is Way.DRAFT:
+            editor.needs_draft = True
+            return _Begun(())
+        if last != old:
+            check_partition_change(old, last, editor)
+            if wanted := await lacking_locks({**editor.changes, key_of(old): (old, last)}, execution):
+                return Obstacle(locks=wanted)
+        if way is Way.STATEMENT_JOB:
+            editor.clear()
+            return _Begun(change.notices, begin_statement_job(editor, old, change.new, statement_of(execution), services), (old, last))
+        await _check_new_columns(change, services)
+        return _Begun(change.notices, begin_change(editor, old, change.new, execution.text, services), (old, last))
+
+
+class _Begun(msgspec.Struct, frozen=True):
+    """The first version of a change.  job: None if that version is also the last; versions: of the table before and after the change."""
+
+    notices: tuple[Notice, ...]
+    job: SchemaJob | None = None
+    versions: tuple[TableDescriptor, TableDescriptor] | None = None
+
+
+def way_of_change(change: TableChange, binder: StatementBinder, *, has_parameters: bool) -> Way:
+    """Return the way of a change outside a transaction block.  has_parameters: the client has sent values with the statement."""
+    if not change.has_steps or changes_shared_fields(change.old, change.new) or is_row_type_used(change.old, change.new, binder.catalog):
+        return Way.DRAFT
+    if needs_statement_job(change, binder):
+        return Way.DRAFT if has_parameters else Way.STATEMENT_JOB  # a job stores only the text of its statement
+    return Way.ONLINE
 
 
 async def _commit_with_heartbeats(
-    edit: Callable[[CatalogEditor], Awaitable[None]], execution: Execution, committed: Callable[[], Claim[SchemaJob] | None]
+    edit: Callable[[CatalogEditor], Awaitable[Obstacle | None]], execution: Execution, committed: Callable[[], Claim[SchemaJob] | None]
 ) -> None:
     """Do as `commit_change`, and keep the claim that `committed` returns until all nodes use the new version.
 
@@ -238,7 +267,7 @@ def _with_fills_noted(versions: Sequence[TableDescriptor]) -> TableDescriptor:
 def _all_work(change: TableChange) -> tuple[list[tuple[TableDescriptor, Work]], list[TableDescriptor]]:
     """Return all work of a change, each with the version of the table that it works on, and the versions."""
     found: list[tuple[TableDescriptor, Work]] = []
-    versions = [change.reduced or change.old]
+    versions = [with_shared_fields(change.reduced or change.old, change.new)]
     while (step := next_step(versions[-1], change.new)) is not None:
         found += [(versions[-1], work) for work in step.work]
         versions.append(step.table)

@@ -20,7 +20,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.execute.writes.triggers import compile_triggers
 from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.schema.tables import TruncateStatement
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 
@@ -61,8 +61,7 @@ def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlP
 
 async def _edit(statement: TruncateStatement, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
     tables, notices = _tables(statement, editor.catalog, execution)
-    if not execution.is_in_txn_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
-        raise TxnBlockNeededError
+    editor.needs_draft |= any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers)
     for table in tables:
         editor.excused.add(("table", table.table_id))
         editor.replace_table(table, _emptied(table))

@@ -36,8 +36,8 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.parse.schema.user_types import AttributeChange, CompositeStatement
 from dsdb.sql.parse.type_names import type_from
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
-from dsdb.sql.session.state.result import Notice, Result
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType, stored_type
 
@@ -136,12 +136,6 @@ class CompositePlan(DdlPlan):
         super().__init__(statement.tag, self._create if statement.is_new else self._alter)
         self._statement = statement
         self._session = binder.session
-
-    async def run(self, execution: Execution) -> Result:
-        """Change the catalogue.  ALTER needs a transaction, whose commit keeps others from the tables that store the type."""
-        if not self._statement.is_new and not execution.is_in_txn_block:
-            raise TxnBlockNeededError
-        return await super().run(execution)
 
     async def _create(self, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         parts = self._statement.name

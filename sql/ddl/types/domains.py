@@ -47,7 +47,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.ir.scalars import TESTED
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainStatement, SetRequired
-from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
@@ -148,10 +148,8 @@ class DomainPlan(DdlPlan):
 
     async def run(self, execution: Execution) -> Result:
         """Change the catalogue, and check the stored values if the domain gets a valid constraint."""
-        if self._statement.base is not None or not any(map(_may_validate, self._statement.actions)):
+        if not validates_values(self._statement):
             return await super().run(execution)
-        if not execution.is_in_txn_block:
-            raise TxnBlockNeededError
         old = find_domain(self._statement.name, self._binder.for_catalog(execution.catalog).names)
         result = await super().run(execution)
         binder = self._binder.for_catalog(execution.catalog)
@@ -203,6 +201,11 @@ def find_domain(name: TableName, names: Names) -> DomainDescriptor:
     if found.domain is None:
         raise WrongObjectTypeError(f"{found} is not a domain")
     return domains_of(found, names.catalog)[0]
+
+
+def validates_values(statement: DomainStatement) -> bool:
+    """Tell whether a statement may give a domain a valid constraint, which the stored values must pass."""
+    return statement.base is None and any(map(_may_validate, statement.actions))
 
 
 def _may_validate(action: object) -> bool:

@@ -27,9 +27,8 @@ from dsdb.sql.catalog.object_index import tables_naming, tables_with_type
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import TYPE_GRANTS
 from dsdb.sql.ddl.core.checks import TYPE_FIELDS, check_may_drop_type, check_may_place_type, check_owns_type, first_grants
-from dsdb.sql.ddl.core.locks import commit_change
 from dsdb.sql.ddl.core.objects import CatalogObject, GraphOf, Place, place_of, renew_types
-from dsdb.sql.ddl.core.plan import DdlPlan, Edit
+from dsdb.sql.ddl.core.plan import DdlPlan, Edit, commit_change
 from dsdb.sql.ddl.tables.objects import TablePart
 from dsdb.sql.ddl.types.objects import UserType, check_type_is_free
 from dsdb.sql.errors import DuplicateObjectError, WrongObjectTypeError

@@ -16,11 +16,11 @@ from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import BARRIER_MS
 from dsdb.sql.catalog.node_lease import VersionNotice
+from dsdb.sql.ddl import statement_ways
 from dsdb.sql.ddl.tables.online import index_backfill, online_change
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import RangeUnavailableError
-from dsdb.sql.statements import executor
 from dsdb.sql.statements.transactions.schema_barriers import barring_tables
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase, telling
@@ -133,7 +133,7 @@ def run(scenario: Callable[[Client, Client], Awaitable[None]]) -> None:
         # On a busy machine, what `at_each_version` does before a notification takes longer than that may take.
         patch.setattr(leases, "NOTIFY_SECONDS", PATIENCE_S)
         # The small tables of these tests stand for large or busy ones.
-        patch.setattr(executor, "may_run_in_one_commit", lambda *_: False)
+        patch.setattr(statement_ways, "may_run_in_one_commit", lambda *_: False)
         trio.run(main)
 
 

@@ -246,7 +246,7 @@ class OnlineChange:
             self._note_event(TooLate())
         move = next_move(self.state, table, pending, is_barred=table.table_id in editor.catalog.barriers)
         if isinstance(move, Publish):
-            self._publishing = move
+            self._publishing, editor.job_table_id = move, table.table_id
             editor.replace_table(table, move.table)
             if not move.table.pending:
                 self._write_end(move, editor)
