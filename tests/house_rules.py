@@ -744,8 +744,6 @@ def pauses_read_snapshots(tree: Tree) -> Iterator[Fault]:
 
 
 _UNGUARDED_TYPES = re.compile(r"Services|StatementExecutor|Transaction|SessionServer|CatalogLeases|Router")
-_UNGUARDED_WORK = {"dsdb.jobs.schema_changes"}
-"""Runners that guard their commits by the version of the catalogue instead.  Add none."""
 
 
 def jobs_work_through_their_claims(tree: Tree) -> Iterator[Fault]:
@@ -755,7 +753,7 @@ def jobs_work_through_their_claims(tree: Tree) -> Iterator[Fault]:
         is_of_job = source.module.startswith("dsdb.jobs.") and source.module != "dsdb.jobs.job_claim"
         for node in source.nodes:
             if isinstance(node, ast.ClassDef) and any("JobRunner" in ast.unparse(base) for base in node.bases):
-                for found in () if source.module in _UNGUARDED_WORK else _unguarded_uses(node):
+                for found in _unguarded_uses(node):
                     yield source.fault(found, f"the job's work uses {ast.unparse(found)}, which no claim guards", advice)
             elif is_of_job and isinstance(node, ast.Attribute) and node.attr == "to_thread":
                 yield source.fault(node, "a job starts a thread, whose effects no claim confirms", advice)

@@ -90,7 +90,11 @@ async def schema_job(txn: Transaction, job_id: int) -> SchemaJob | None:
 
 
 def put_job(txn: Transaction, job: SchemaJob) -> None:
-    """Write a job's row."""
+    """Write a job's row.  The transaction must read the row, or change the table, so that it fails if another node has done either.
+
+    It loses the guard of its claim, which reads the row in a second transaction, and would wait for this one's intent.
+    """
+    txn.guard = None
     txn.put(job.key, encode_job(job))
 
 

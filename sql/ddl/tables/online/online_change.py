@@ -11,6 +11,8 @@ Invariants:
   undone whole.  Once no work is left, it cannot be cancelled any more.
 - The job's row changes its state only together with the descriptor, except after DROP and TRUNCATE, which end a change themselves.
 - In `postgres` mode, the client's statement has the table's lock during each step that would fail an open writer (`core.locks`).
+- A run that has adopted the job gets the services of its claim.  The client's own run saves the claim's reads, because it relies on the
+  first invariant.
 - While the node lives, the job's row gets a heartbeat every BEAT_S, from its commit on.
   `dsdb.jobs.schema_changes` takes over silent jobs.
 
@@ -30,7 +32,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import PendingChange, TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim, Fields
-from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, JobState, SchemaJob, encode_job, put_job, schema_job
+from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, JobState, SchemaJob, put_job, schema_job
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.catalog.transition import Work, WorkKind, decode_target
@@ -82,7 +84,7 @@ from dsdb.sql.errors import (
     SqlError,
     UnknownOutcomeError,
 )
-from dsdb.sql.ports.transactions import PortError, RangeUnavailableError
+from dsdb.sql.ports.transactions import PortError, RangeUnavailableError, Transaction
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.port_failures import to_sql_error
 from dsdb.sql.session.context.services import Services
@@ -251,14 +253,23 @@ class OnlineChange:
             if not move.table.pending:
                 self._write_end(move, editor)
             elif move.pending.is_reverting and not pending.is_reverting:
-                editor.rows[self._job.key] = encode_job(row_of(self.state, self._job, self._services.now()))
+                self._write_row(row_of(self.state, self._job, self._services.now()), editor)
         return move
 
     def _write_end(self, last: Publish, editor: CatalogEditor) -> None:
         if last.pending.is_reverting:
             # The sequences of new columns came with the first version, and the columns themselves perhaps never.
             editor.remove_columns_sequences(decode_target(last.pending.target), last.table)
-        editor.rows[self._job.key] = encode_job(self._row_after(self._ended_by(last.table, last.pending))) if self._keeps_row else None
+        if self._keeps_row:
+            self._write_row(self._row_after(self._ended_by(last.table, last.pending)), editor)
+        else:
+            editor.rows[self._job.key] = None
+
+    def _write_row(self, job: SchemaJob, editor: CatalogEditor) -> None:
+        async def write(txn: Transaction) -> None:
+            put_job(txn, job)
+
+        editor.before_commit = write
 
     def _note_published(self) -> None:
         move = self._publishing
