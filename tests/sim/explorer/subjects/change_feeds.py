@@ -13,6 +13,8 @@ import pytest
 import trio
 
 from dsdb.files import writing
+from dsdb.files.folders import Folder
+from dsdb.files.locations import unreachable
 from dsdb.jobs import ChangeFeeds
 from dsdb.jobs.change_feeds import http_sink, kafka_sink, sinks
 from tests.checkers.history import Violation
@@ -244,10 +246,16 @@ class FileFeed(Feed):
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
         super().install(patch)
-        folder = sinks.Folder
-        patch.setattr(sinks, "Folder", lambda place: self.steps.outside_in_thread("open the directory") or folder(place))
+        patch.setattr(sinks, "Folder", self._open)
         patch.setattr(writing, "_sync", self._sync)
         patch.setattr(sinks.FileSink, "piece_rows", PIECE_ROWS)
+
+    def _open(self, place: str) -> Folder:
+        """Fail as the methods of a folder do."""
+        try:
+            return self.steps.outside_in_thread("open the directory", lambda: Folder(place))
+        except OSError as error:
+            raise unreachable(place, error) from None
 
     def _sync(self, path: str) -> None:
         """A file is synced before it gets its name, and its directory afterwards."""
