@@ -19,7 +19,6 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.large_imports import deferrable_imports
@@ -36,6 +35,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 with deferrable_imports():
     from dsdb.files.locations import inside
+    from dsdb.jobs.job_claim import JobClaim
     from dsdb.sql.text.cron import read_cron
 
 PAUSES_S = (10.0, 60.0, 600.0)
@@ -75,7 +75,7 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         """Tell whether the time for a backup has come."""
         return row.due_ms <= self._clock.wall_ms() and not row.is_paused
 
-    async def work(self, claim: JobClaim[BackupSchedule]) -> None:
+    async def work(self, claim: "JobClaim[BackupSchedule]") -> None:
         """Make the backup, in several attempts if it fails, and note the next due time.  Raises PortError, SqlErrors."""
         schedule = claim.row
         if schedule.due_ms > self._clock.wall_ms():
@@ -102,7 +102,7 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         await claim.change(lambda stored: fields | next_due if stored.due_ms == schedule.due_ms else fields)
 
     async def _attempt(
-        self, claim: JobClaim[BackupSchedule], schedule: BackupSchedule, folder: str, due: datetime, *, is_full: bool
+        self, claim: "JobClaim[BackupSchedule]", schedule: BackupSchedule, folder: str, due: datetime, *, is_full: bool
     ) -> tuple[str, bool, Timestamp]:
         """Make the backup, unless it is there.  Return why that failed, or "", whether not to try again, and its timestamp."""
         place = inside(schedule.place, folder)
@@ -122,7 +122,7 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         return "", True, from_milliseconds(max(round(made.timestamp() * 1000) - 1, 0))
 
     async def _made_before(
-        self, claim: JobClaim[BackupSchedule], schedule: BackupSchedule, show: str, due: datetime, *, is_full: bool
+        self, claim: "JobClaim[BackupSchedule]", schedule: BackupSchedule, show: str, due: datetime, *, is_full: bool
     ) -> datetime | None:
         """Return the time of the backup for this due time, if a node that died has completed it.  Raises PortError, SqlErrors."""
         try:
@@ -134,7 +134,7 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         made = _last_time(shown)
         return made if (is_full and _is_of(schedule, shown)) or (not is_full and made >= due) else None
 
-    async def _run(self, claim: JobClaim[BackupSchedule], schedule: BackupSchedule, sql: str) -> Result:
+    async def _run(self, claim: "JobClaim[BackupSchedule]", schedule: BackupSchedule, sql: str) -> Result:
         """Run a statement with the rights that the schedule's owner has now."""
         catalog = await claim.services.catalogs.acquire()
         try:

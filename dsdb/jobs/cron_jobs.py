@@ -22,7 +22,6 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
@@ -45,6 +44,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 with deferrable_imports():
     from dsdb.jobs.cron_tables import CronTables
+    from dsdb.jobs.job_claim import JobClaim
     from dsdb.sql.text.cron import next_run_ms, runs_at_start
 
 log = logging.getLogger("dsdb.jobs")
@@ -221,7 +221,7 @@ class CronJobs(JobRunner[CronJob]):
             return row.due_ms < services.started_us // 1000 <= self._clock.wall_ms()
         return bool(row.schedule) and row.due_ms <= self._clock.wall_ms()
 
-    async def work(self, claim: JobClaim[CronJob]) -> None:
+    async def work(self, claim: "JobClaim[CronJob]") -> None:
         """Mark an interrupted run as failed, and run the job if it is due.  Raises PortError, SqlErrors."""
         job, run_id = claim.row, 0
         if (place := self._installed.get(job.extension_id)) is None:
@@ -269,7 +269,7 @@ async def _refuse(executor: StatementExecutor, user: str, database: str, *_: obj
 class _Run:
     """One run of a job.  job: its row when the run was found due."""
 
-    def __init__(self, claim: JobClaim[CronJob], job: CronJob, database: str, command: str, tables: "CronTables", clock: Clock) -> None:
+    def __init__(self, claim: "JobClaim[CronJob]", job: CronJob, database: str, command: str, tables: "CronTables", clock: Clock) -> None:
         self._claim, self._job, self._database, self._command = claim, job, database, command
         self._tables, self._services, self._clock = tables, claim.services, clock
         self._run_id = 0

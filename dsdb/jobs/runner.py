@@ -23,13 +23,16 @@ import trio
 from dsdb.env import Clock
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.job_claim import JobClaim
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.claims import Fields, R
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+
+with deferrable_imports():
+    from dsdb.jobs.job_claim import JobClaim
 
 log = logging.getLogger("dsdb.jobs")
 
@@ -117,7 +120,7 @@ class JobRunner(abc.ABC, Generic[R]):
         return {}
 
     @abc.abstractmethod
-    async def work(self, claim: JobClaim[R]) -> None:
+    async def work(self, claim: "JobClaim[R]") -> None:
         """Do a job that this node has taken.  One that was adopted from a dead node need not be due.  Raises PortError, SqlError."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -158,11 +161,11 @@ class JobRunner(abc.ABC, Generic[R]):
         has_restarted = row.node_id == self._services.catalogs.node_id and not self.statements_start_jobs
         return has_restarted or silence_s >= self.silent_s or self.is_gone(row.node_id, silence_s)
 
-    def _new_claim(self, row: R) -> JobClaim[R]:
+    def _new_claim(self, row: R) -> "JobClaim[R]":
         claim = self._running[row.key] = JobClaim(row, self._services, self._planner)
         return claim
 
-    async def _run_job(self, claim: JobClaim[R]) -> None:
+    async def _run_job(self, claim: "JobClaim[R]") -> None:
         try:
             with claim.scope:
                 async with trio.open_nursery() as nursery:

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 
-from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
@@ -12,6 +11,7 @@ from dsdb.sql.ports.transactions import Transaction
 
 with deferrable_imports():
     from dsdb.jobs.change_feeds.feed_run import FeedRun
+    from dsdb.jobs.job_claim import JobClaim
 
 
 class ChangeFeeds(JobRunner[ChangeFeed]):
@@ -27,7 +27,7 @@ class ChangeFeeds(JobRunner[ChangeFeed]):
         """Tell whether a feed is neither paused nor failed."""
         return row.state is FeedState.RUNNING
 
-    async def work(self, claim: JobClaim[ChangeFeed]) -> None:
+    async def work(self, claim: "JobClaim[ChangeFeed]") -> None:
         """Run a feed."""
         if self.is_due(claim.row):
             await FeedRun(claim).run()

@@ -17,7 +17,6 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import Catalog
@@ -30,6 +29,7 @@ from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.text.names import quoted_name
 
 with deferrable_imports():
+    from dsdb.jobs.job_claim import JobClaim
     from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
     from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
     from dsdb.sql.text.cron import read_cron
@@ -108,7 +108,7 @@ class RowTtlJobs(JobRunner[TtlJob]):
         """Tell whether the time for a run has come."""
         return row.due_ms <= self._clock.wall_ms() and not row.is_paused
 
-    async def work(self, claim: JobClaim[TtlJob]) -> None:
+    async def work(self, claim: "JobClaim[TtlJob]") -> None:
         """Delete the expired rows, and note the result and the next due time.  Raises PortError, SqlErrors."""
         deleted = 0
 

@@ -6,7 +6,6 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.postgres_client.publishers import PostgresPublishers
@@ -18,6 +17,7 @@ from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.statements.planning import StatementPlanner
 
 with deferrable_imports():
+    from dsdb.jobs.job_claim import JobClaim
     from dsdb.jobs.subscriptions.subscription_run import SubscriptionRun
 
 GONE_S = 4 * REPORT_S
@@ -72,7 +72,7 @@ class Subscriptions(JobRunner[Subscription]):
         """Tell whether a node has missed some reports, and has no connection to this one.  A node that is only slow keeps its work."""
         return silence_s >= GONE_S and node_id in self._absent_nodes()
 
-    async def work(self, claim: JobClaim[Subscription]) -> None:
+    async def work(self, claim: "JobClaim[Subscription]") -> None:
         """Run a subscription."""
         await SubscriptionRun(claim, self._publishers).run()
 
