@@ -120,16 +120,7 @@ class StoreContext:
         """This store's node is about to end."""
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes drain, are slow or are about to end, by their last frames."""
-        self.to_report: set[RangeId] = set()
-        """Ranges that were used, changed or moved since the last report (`replica_reports`)."""
-        self.to_fold: set[RangeId] = set()
-        """Ranges in which something was applied or installed since the last search for ranges to fold (`folding`)."""
-        self.to_clean_up: set[RangeId] = set()
-        """Ranges that may hold transaction records or intents (`abandoned_txns`)."""
-        self.with_lock_tables: set[RangeId] = set()
-        """Ranges that may hold row locks."""
-        self.to_measure: set[RangeId] = set()
-        """Ranges that got a request or a lease since their load was last measured, and had no load then (`range_load`)."""
+        self._add_work_lists()
         self.on_dirty: Callable[[int], None] = _not_set_up
         """Called with a range whose Raft group may have effects to perform; set by the loop."""
         self.on_proposal: Callable[[Any, Any, float], None] = _not_set_up
@@ -154,6 +145,19 @@ class StoreContext:
         """Attempts whose commits this store runs and has proposed (rule 51)."""
         self.txn_pusher: TxnPusher = _NoTxnPusher()
         """Resolves intents of other transactions; set by the node."""
+
+    def _add_work_lists(self) -> None:
+        """Create the sets of ranges that periodic tasks look at, so that idle ranges cost nothing."""
+        self.to_report: set[RangeId] = set()
+        """Ranges that were used, changed or moved since the last report (`replica_reports`)."""
+        self.to_fold: set[RangeId] = set()
+        """Ranges in which something was applied or installed since the last search for ranges to fold (`folding`)."""
+        self.to_clean_up: set[RangeId] = set()
+        """Ranges that may hold transaction records or intents (`abandoned_txns`)."""
+        self.with_lock_tables: set[RangeId] = set()
+        """Ranges that may hold row locks."""
+        self.to_measure: set[RangeId] = set()
+        """Ranges that got a request or a lease since their load was last measured, and had no load then (`range_load`)."""
 
     def _add_health(self) -> None:
         self.disk_health = DiskHealth(self.clock, self.engine)
