@@ -303,15 +303,6 @@ class RaftNode(Election):
         self._is_role_dirty = False
         return RoleChange(role=self.role, term=self.term, leader=self.leader, followed=self.followed)
 
-    def advance(self, ready: Ready) -> None:
-        """Report that all effects of a Ready are carried out, for callers that write, sync and apply in one step."""
-        if ready.stable is not None:
-            self.synced(*ready.stable)
-        if ready.snapshot is not None:
-            self.applied(ready.snapshot.index)
-        if ready.committed:
-            self.applied(ready.committed[-1].index)
-
     def synced(self, index: int, generation: int) -> bool:
         """Report that the writes up to a `Ready.stable` mark are durable.  Return whether that may have effects.
 
@@ -351,13 +342,6 @@ class RaftNode(Election):
         self.log.compacted()
 
     # --- the network ------------------------------------------------------------------------------------------------------------------
-
-    def report_unreachable(self, replica: ReplicaId) -> None:
-        """Report that messages to a replica were lost, so that the leader probes it instead of pipelining."""
-        progress = self._progress.get(replica)
-        if progress is not None and replica != self.replica and progress.state is ProgressState.REPLICATE:
-            progress.become_probe()
-            self.release_appends()
 
     def report_alive(self, replica: ReplicaId) -> None:
         """Report that a replica lives although it cannot answer, so that the leader does not step down for its silence."""

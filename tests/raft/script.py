@@ -7,7 +7,7 @@ A script is a sequence of blocks: comments after `#`, one command per line, `---
     tick 1 [times]                             campaign 1           transfer 1 to=2        compact 1
     propose 1 data [data …]                    change 1 [voters=4] [learners=5] [remove=2]
     read 1 context                             supported 2 yes|no   barred 2 yes|no        renew 1 2
-    unreachable 1 2                            snapshot-failed 1 2  quorum 1 [dead=2,3]
+    snapshot-failed 1 2                        quorum 1 [dead=2,3]
     turn [1 …]         process each replica's Ready once: fsyncs start, and messages enter the network
     sync [1 …]         complete all running fsyncs, the oldest first
     sync-one 1         complete only the oldest
@@ -134,9 +134,6 @@ class Group:
 
     def do_renew(self, plain: list[str], options: dict[str, str]) -> None:
         self.nodes[int(plain[0])].renew_support(ReplicaId(int(plain[1])))
-
-    def do_unreachable(self, plain: list[str], options: dict[str, str]) -> None:
-        self.nodes[int(plain[0])].report_unreachable(ReplicaId(int(plain[1])))
 
     def do_snapshot_failed(self, plain: list[str], options: dict[str, str]) -> None:
         self.nodes[int(plain[0])].report_snapshot(ReplicaId(int(plain[1])), ok=False)
