@@ -32,7 +32,7 @@ from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, Da
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.errors import DataCorruptedError, InvalidDataError, SqlError
+from dsdb.sql.errors import DataCorruptedError, SqlError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
@@ -120,7 +120,10 @@ async def _problem(
             await in_thread(_read_values, folder, file, columns)
         except DataCorruptedError as error:
             return error.message
-        except InvalidDataError as error:
+        except SqlError as error:
+            # A value that its type refuses has one of the many errors of class 22.
+            if not error.sqlstate.startswith("22"):
+                raise
             return f"{file.name}: {error}"
     return None
 

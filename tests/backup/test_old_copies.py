@@ -81,3 +81,11 @@ def test_old_dumps_are_loaded(node: Connection, copies: Path) -> None:
         assert rows(copy, "SELECT maybe, nextval('idle'), pg_get_serial_sequence('owners', 'unused') FROM owners") == [
             (None, 6, "public.idle")
         ]
+
+
+def test_an_old_backup_names_the_roles_that_are_missing(copies: Path) -> None:
+    with dsdb.connect(autocommit=True) as empty:
+        with pytest.raises(dsdb.ProgrammingError, match="role clerk does not exist, which a policy"):
+            empty.execute(f"RESTORE FROM '{copies}/backup' INTO whole")
+        empty.execute(f"RESTORE TABLE tasks FROM '{copies}/backup'")
+        assert "foreign keys to tables that are not restored were left out" in " ".join(empty.notices)
