@@ -1,6 +1,7 @@
 """A leaseholder adds to a read the rows that its gateway needs next.  Node 1 leads all rows, and the client uses node 2."""
 
 from collections.abc import Awaitable, Callable
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -8,8 +9,10 @@ import trio
 from bench.scale_out.counts import MESSAGES, counting, kinds_of
 from dsdb.oracle import OracleClient
 from dsdb.sql.errors import SerializationError
+from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import SYSTEM_END
 from dsdb.store.replica.read_latches import ReadLatches
+from dsdb.store.requests import read_ahead
 from dsdb.store.requests.locks import LockedRead
 from dsdb.store.requests.read_ahead import _Reader
 from dsdb.store.requests.reads import Read
@@ -194,5 +197,14 @@ def test_an_unused_row_is_read_again_after_the_timestamp_has_moved() -> None:
         await other.execute("UPDATE users SET name = name || '!' WHERE name IN ('u0', 'u7')")
         assert await client.execute("SELECT name FROM users WHERE tenant = 0 AND id = 0 FOR UPDATE") == [("u0!",)]
         assert await client.execute("SELECT name FROM users WHERE tenant = 1 AND id = 3") == [("u7!",)]
+
+    run(test)
+
+
+def test_a_read_is_answered_although_reading_ahead_meets_damage(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(client: Session, _: Session) -> None:
+        monkeypatch.setattr(read_ahead, "compile_chain", failing := Mock(side_effect=CorruptionError("a row has an unknown layout")))
+        assert await client.execute(POSTS) == QUERIES[POSTS]
+        assert failing.called
 
     run(test)

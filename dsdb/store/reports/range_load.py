@@ -119,13 +119,8 @@ class LoadMonitor:
 
     # ---- Looking ----
 
-    def look(self) -> None:
-        """Measure all ranges that are in use or had requests since the last look."""
-        for _ in self._steps():
-            pass
-
     def _steps(self) -> Iterator[None]:
-        """Measure, in steps of a few milliseconds."""
+        """Measure all ranges that are in use or had requests since the last look, in steps of a few milliseconds."""
         context = self._context
         now = context.clock.now()
         seconds = now - self._looked_at

@@ -5,7 +5,7 @@ Invariants:
 - New fields are added at the end only, because a log may hold commands of an earlier version.
 """
 
-from typing import TypeAlias
+from typing import TypeAlias, assert_never
 
 import msgspec
 
@@ -327,6 +327,8 @@ def keys_of(command: IntentCommand) -> tuple[bytes, ...]:
             return (command.meta.anchor, *command.resolve)
         case ResolveCommand():
             return tuple([key for item in command.items for key in item.keys])
+        case _:
+            assert_never(command)
 
 
 encode_command = msgspec.msgpack.Encoder().encode

@@ -16,6 +16,8 @@ Invariants:
 Sans-I/O: functions of the replicated state.
 """
 
+from typing import assert_never
+
 from msgspec.structs import replace
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -56,6 +58,8 @@ def after_step(state: ReplicatedState, step: MergeStep, attempt: MergeAttempt) -
         case MergeStep.FORGET:
             is_known = state.merge in (MergeState(MergePhase.GIVEN_UP, attempt), MergeState(MergePhase.MERGED, attempt))
             return (replace(state, merge=None) if is_known else state), True
+        case _:
+            assert_never(step)
 
 
 def _fits_left(descriptor: RangeDescriptor, attempt: MergeAttempt) -> bool:

@@ -26,7 +26,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store
 from dsdb.store.load.key_sample import SAMPLES, KeySample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, RangeSettings, SplitLimits, StoredSettings
-from dsdb.store.load.range_size import find_middle, has_rows
+from dsdb.store.load.range_size import _table_starts, find_middle, has_rows
 from dsdb.store.reports.range_load import LOAD_SUSTAINED_S, REST_S, SplitCandidate, SplitKind
 from tests.store.store_cluster import Cluster, simulate
 
@@ -349,3 +349,9 @@ def test_a_table_obeys_itself_and_a_shared_range_the_strictest() -> None:
     assert book.of(Span(table_prefix(1, 8), table_prefix(1, 9))) == configured(max_bytes=0, load_requests=100)
     assert book.of(Span(table_prefix(1, 7), table_prefix(1, 9))) == configured(load_requests=100)
     assert book.of(Span(table_prefix(2, 7), table_prefix(2, 8))) == configured(load_requests=500)
+
+
+def test_a_table_begins_only_between_two_keys_of_tables() -> None:
+    first, second = (0, index_prefix(1, 7, 1)), (50, index_prefix(1, 8, 1))
+    assert _table_starts([first, second], Span(b"", b"\xff"), 100) == [(50, table_prefix(1, 8))]
+    assert _table_starts([first, (40, b"\x10"), second], Span(b"", b"\xff"), 100) == []

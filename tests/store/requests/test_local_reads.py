@@ -2,14 +2,19 @@
 
 import random
 
+import pytest
 import trio
 
 from dsdb.kv.ids import RangeId
 from dsdb.kv.lock_requests import LockMode
 from dsdb.kv.requests import BumpReply, ReadRequest, SplitRequest, Write
+from dsdb.storage.engine.cache_misses import CacheMiss
+from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.store.load.key_sample import KeySample
+from dsdb.store.requests import local_reads
 from tests.store.requests.test_store_requests import TABLES, A, B, C, Desk, on_one_store
+from tests.store.txn_desk import TxnDesk, X, on_two_ranges
 
 
 def test_calls_are_recorded_and_give_way_to_writes_and_locks() -> None:
@@ -99,3 +104,18 @@ def test_only_the_try_that_is_served_counts_as_load() -> None:
             disk.let_go()
 
     on_one_store(body)
+
+
+def test_a_read_of_two_ranges_names_the_cache_misses_of_both(monkeypatch: pytest.MonkeyPatch) -> None:
+    def miss(_replica: object, keys: list[bytes], *_: object) -> None:
+        raise CacheMiss([(Family.DELTA, key) for key in keys])
+
+    async def body(desk: TxnDesk) -> None:
+        store = await desk.store()
+        assert [await desk.read(key) for key in (A, X)] == [None, None]
+        monkeypatch.setattr(local_reads, "read_keys", miss)
+        with pytest.raises(CacheMiss) as caught:
+            store.local_reads.read([A, X], desk.now(), None, None)
+        assert sorted(key for _, key in caught.value.places) == [A, X]
+
+    on_two_ranges(body)

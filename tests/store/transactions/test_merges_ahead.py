@@ -10,14 +10,19 @@ from dsdb.env.traffic import Traffic
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import ResolveItem, ResolveSpansRequest
 from dsdb.kv.requests import SplitRequest
+from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance import folding
 from dsdb.store.shared import merges_ahead
 from tests.seeds import SCALE
 from tests.sim.protocol_sim import simulate
+from tests.sim.rotting_engine import RottingEngine
+from tests.store import store_cluster
+from tests.store.maintenance.test_damage import restart
 from tests.store.transactions.test_block_intents import value
 from tests.store.transactions.test_blocks_among_rows import committed
+from tests.store.transactions.test_flushes import LEFT_SPAN
 from tests.store.txn_desk import LEFT, TxnDesk, on_two_ranges
 
 KEYS = [b"\x10k%02d" % number for number in range(20)]
@@ -103,6 +108,23 @@ def test_a_result_is_dropped_if_a_fold_was_written_after_it() -> None:
         assert context.merges_ahead.taken == 1
         assert [await desk.read(key) for key in KEYS[5:10]] == [value(number) for number in range(5)]
 
+    on_two_ranges(body, stores=3, config=CONFIG)
+
+
+@pytest.mark.parametrize("family", [Family.INDEX, Family.BLOCK])
+def test_a_follower_that_cannot_read_the_block_leaves_the_report_to_its_raft_loop(family: Family, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(desk: TxnDesk) -> None:
+        await commit_and_clean_up(desk, KEYS)
+        meta, ts = await committed(desk, KEYS[5:10])
+        await trio.sleep(1)
+        await restart(desk.cluster, 3)  # it empties the caches
+        engine = desk.cluster.engines[3]
+        engine.rot.places.update(place for place in engine.places(*LEFT_SPAN) if place[0] is family)
+        await desk.resolve(meta, ts, KEYS[5])
+        await desk.cluster.eventually(lambda: stores(desk)[2].statistics()["replicas_quarantined"] > 0)
+        assert [await desk.read(key) for key in KEYS[5:10]] == [value(number) for number in range(5)]
+
+    monkeypatch.setattr(store_cluster, "MemoryEngine", RottingEngine)
     on_two_ranges(body, stores=3, config=CONFIG)
 
 
