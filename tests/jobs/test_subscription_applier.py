@@ -395,3 +395,37 @@ def test_the_lag_does_not_depend_on_the_clock_of_the_source() -> None:
     for lsn, committed_us, current_us in ((9, 0, 0), (10, 0, 200), (20, 5_250, 250), (30, 5_250, 300)):
         lag.reach(lsn, committed_us)
         assert lag.current_us == current_us
+
+
+def test_messages_that_break_the_protocol_are_refused() -> None:
+    async def main() -> None:
+        async with subscriber(KEYED) as found:
+            row = change(1, None, (1, 1, "a"))
+            assert "out of order: Change" in await found.failure([relation(1), row])
+            assert "without describing it" in await found.failure(transaction(10, row))
+            assert "wrong number of columns" in await found.failure(transaction(10, relation(1), change(1, None, (1, 1))))
+            assert await found.rows("TABLE t1") == []
+
+    trio.run(main)
+
+
+def test_a_failed_part_of_a_large_transaction_names_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        async with subscriber(KEYED) as found:
+            row = change(1, None, (1, 1, "a"))
+            assert "the source's transaction at 0/A" in await found.failure(transaction(10, relation(1), row, row))
+            assert await found.rows("TABLE t1") == []
+
+    monkeypatch.setattr(applier, "BATCH_BYTES", 1)
+    trio.run(main)
+
+
+def test_the_first_nan_of_a_column_arrives_at_the_next_attempt() -> None:
+    async def main() -> None:
+        async with subscriber("id int PRIMARY KEY, n numeric(9, 2)") as found:
+            messages = transaction(10, relation(1, columns=(("id", INT4), ("n", 1700))), change(1, None, (1, "NaN")))
+            for expected in ([], [("NaN",)]):
+                await found.apply(messages)
+                assert await found.rows("SELECT n::text FROM t1") == expected
+
+    trio.run(main)

@@ -251,3 +251,19 @@ def test_removal_leaves_a_dead_gateways_commit_whole(monkeypatch: pytest.MonkeyP
         assert not await first.parts.transactions.begin().scan(rows.rows_after(MIN_TIMESTAMP))
 
     simulate(body)
+
+
+@pytest.mark.plants_failures
+@pytest.mark.parametrize(("name", "value", "sqlstate"), [("QUEUE_BYTES_MAX", 1, "54000"), ("decode_row", None, "08006")])
+def test_listeners_are_disconnected_if_a_read_cannot_be_delivered(
+    monkeypatch: pytest.MonkeyPatch, name: str, value: object, sqlstate: str
+) -> None:
+    async def body(hosts: Hosts) -> None:
+        [host] = await cluster(hosts, 1)
+        ann, bob = await connect(hosts, host), await connect(hosts, host)
+        await run(bob, "LISTEN a")
+        monkeypatch.setattr(delivery, name, value)
+        await run(ann, "NOTIFY a, 'lost'")
+        assert await heard(bob, 2) == [f"E {sqlstate}", "closed"]
+
+    simulate(body)
