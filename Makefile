@@ -81,6 +81,9 @@ platforms: $(STAMP) ## the types of all code as on macOS, and those of the clien
 verify: $(STAMP)-uv $(STAMP)-long ## 45 minutes of all long checks, first those that have run least since the code changed; it resumes
 	$(RUN) tests.verify $(ARGS)
 
+coverage: $(STAMP)-coverage $(STAMP)-clients ## the branches and handlers of errors that never run in Raft, store, transactions and jobs
+	$(RUN) tests.branches $(ARGS)
+
 packages: $(STAMP)-uv ## install dsdb into fresh environments, and run the tutorial with each
 	$(RUN) tests.deployment.packages $(ARGS)
 
@@ -282,7 +285,7 @@ $(STAMP): pyproject.toml
 	$(RUN) compileall -qq dsdb sql storage & $(RUN) pip install --quiet --no-compile --editable '.[dev]' && wait
 	touch $@
 
-$(STAMP)-docs $(STAMP)-bench: $(STAMP)-%: $(STAMP)
+$(STAMP)-docs $(STAMP)-bench $(STAMP)-coverage: $(STAMP)-%: $(STAMP)
 	$(RUN) pip install --quiet --editable '.[$*]'
 	touch $@
 

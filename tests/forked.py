@@ -16,12 +16,14 @@ import itertools
 import json
 import os
 import runpy
+import signal
 import socket
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -61,6 +63,10 @@ EXPIRES_AT_RESTART = "TESTS_EXPIRE_AT_RESTART"
 REQUEST_BYTES_MAX = 100_000
 FILES_MAX = 8
 """Open files that a new process gets, with its standard streams."""
+MEASURED = "COVERAGE_PROCESS_CONFIG"
+"""`make coverage` sets this variable for the child processes that it measures."""
+SAVE_S = 2.0
+"""Time for a measured process to save its data before it is killed."""
 PR_SET_CHILD_SUBREAPER = 36
 """Option of prctl(2) that makes a process the parent of orphaned descendants."""
 
@@ -115,6 +121,13 @@ class Popen(subprocess.Popen):  # type: ignore[type-arg]
             self._is_forked = _of_python(options.get("env") or os.environ) in (own, own | {"PYTHONPATH": os.pathsep.join(sys.path)})
         self._group: int | None = options.get("process_group")
         super().__init__(args, **options)
+
+    def kill(self) -> None:
+        if self._is_forked and MEASURED in os.environ:
+            self.send_signal(signal.SIGPROF)
+            with suppress(subprocess.TimeoutExpired):
+                self.wait(SAVE_S)
+        super().kill()
 
     def _execute_child(self, args: Any, *others: Any) -> None:
         if not self._is_forked:
@@ -213,6 +226,16 @@ def _postpone_passes() -> None:
     garbage_collector.GROWTH = garbage_collector.LIVE_GROWTH = PASS_GROWTH
 
 
+def _save_and_die(*_: object) -> None:
+    """Stand in for SIGKILL, which would lose what `make coverage` has measured."""
+    import coverage
+
+    try:
+        coverage.Coverage.current().save()
+    finally:
+        os.kill(os.getpid(), signal.SIGKILL)
+
+
 def _make_ttl_jobs_due() -> None:
     from dsdb.jobs.row_ttl.schedule import RowTtlJobs
 
@@ -256,6 +279,8 @@ def main() -> None:
         asked = _copy_forker(environment) if _starts_processes(arguments, directory) else None
     if arguments[0] == "-m" and arguments[1].startswith("dsdb."):
         _postpone_passes()
+    if MEASURED in os.environ:
+        signal.signal(signal.SIGPROF, _save_and_die)
     os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
