@@ -14,6 +14,7 @@ Invariants:
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+import msgspec
 from msgspec.structs import replace
 
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -60,6 +61,8 @@ _ROW_EXPANDERS = ObjectIndex(
     ]
 )
 """The objects whose texts `may_expand_rows`, by the ids that may give them a row type; under "result", the routines that may be called."""
+_NAMING_TYPES = ObjectIndex(lambda objects: [each for each in objects if b"pg_" in msgspec.msgpack.encode(each)])
+"""The objects by the ids of the types that their texts name.  Such a name begins with `pg_`, which few descriptors have anywhere."""
 
 
 def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
@@ -72,8 +75,7 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     if _has_type(new, old.table_id) or catalog.tables_with_row_type(old.table_id):
         return True
     lost = _lost_fields(before, after)
-    naming = objects_naming(catalog, old.database_id, [str(old.table_id)])
-    if any(old.table_id in type_ids_in(text) for each in naming for text in stored_texts(each)):
+    if _NAMING_TYPES.finder(catalog, old.database_id, _named_type_ids).objects(old.table_id):
         return True
     if any(lost or _may_shift(text, _lost_fields(after, before)) for text in _expanding_texts(old, catalog)):
         return True
@@ -90,6 +92,10 @@ def _expanding_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     routines = [each for each in finder.objects("result") if isinstance(each, RoutineDescriptor)]
     ids = [table.table_id, *[each.routine_id for each in routines if contains_type(each.result, table.table_id)]]
     return [text for each in finder.objects(*ids) for text in stored_texts(each) if may_expand_rows(text)]
+
+
+def _named_type_ids(desc: InSchema) -> set[int]:
+    return {type_id for text in stored_texts(desc) for type_id in type_ids_in(text)}
 
 
 def _expanded_ids(desc: InSchema) -> Iterator[int | str]:
