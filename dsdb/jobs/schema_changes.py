@@ -5,7 +5,6 @@ statement ─▶ OnlineChange, at its own node ─ dies ─▶ no heartbeat for 
 
 from collections.abc import Sequence
 
-from dsdb.jobs.job_claim import JobClaim
 from dsdb.jobs.runner import JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.claims import Fields
@@ -13,6 +12,7 @@ from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, SchemaJob, delete_old_jobs
 from dsdb.sql.ports.transactions import Transaction
 
 with deferrable_imports():
+    from dsdb.jobs.job_claim import JobClaim
     from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 
 
@@ -38,6 +38,6 @@ class SchemaChanges(JobRunner[SchemaJob]):
         """Count rows anew.  A job may have ended since it was listed, without a new heartbeat."""
         return {"rows": 0} if self.is_due(row) else None
 
-    async def work(self, claim: JobClaim[SchemaJob]) -> None:
+    async def work(self, claim: "JobClaim[SchemaJob]") -> None:
         """Run a change to its end.  Raises the SqlError for which it was undone."""
         await OnlineChange(claim, claim.services, client=None, committed=lambda: None).run()

@@ -10,6 +10,7 @@ from functools import partial
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
@@ -30,11 +31,13 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.schema.indexes import ColumnName, CreateIndexStatement, IndexKey
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.parse.trees import copy_of
-from dsdb.sql.table.key_buckets import BUCKETS_MAX
 from dsdb.sql.types.collation import C_COLLATION, CODE_POINTS, DEFAULT_NAME
 from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sqlglot_copy import exp
+
+with deferrable_imports():
+    from dsdb.sql.table import key_buckets
 
 BUCKETS_DEFAULT = 8
 """Buckets of USING HASH without a number."""
@@ -207,8 +210,8 @@ def read_storage(method: str, given: Sequence[StorageParameter]) -> tuple[int, t
     for value in [value or "" for name, value in given if name == "buckets"]:
         if method != "hash":
             raise InvalidParameterError('unrecognized parameter "buckets"', hint="Hash indexes have the parameter buckets.")
-        if not re.fullmatch("[0-9]{1,9}", value) or not 2 <= int(value) <= BUCKETS_MAX:
-            raise InvalidParameterError(f"buckets must be a number from 2 to {BUCKETS_MAX}")
+        if not re.fullmatch("[0-9]{1,9}", value) or not 2 <= int(value) <= key_buckets.BUCKETS_MAX:
+            raise InvalidParameterError(f"buckets must be a number from 2 to {key_buckets.BUCKETS_MAX}")
         count = int(value)
     others = with_parameters((), [each for each in given if each.name != "buckets"], OF_INDEXES[method])
     return count, others

@@ -41,7 +41,6 @@ from dsdb.sql.execute.operators.run import ALL, Run, with_counted
 from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.execute.writes.bulk_changes import batches_of, is_large
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
-from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, BatchedSteps, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
@@ -62,6 +61,7 @@ from dsdb.storage.python_source import Source
 
 with deferrable_imports():
     from dsdb.sql.bind.writes.trigger_fields import is_followed_by_writes
+    from dsdb.sql.execute.writes import many_upserts
     from dsdb.sql.execute.writes.on_conflict import OnConflict, RoutedConflict
 
 ROW_COUNT = object()
@@ -440,8 +440,8 @@ class _Mutation:
 
     async def _upsert_columns(self, found: pa.Table, conflict: OnConflict, writing: Writing) -> None:
         try:
-            await ManyUpserts(conflict, writing).write(found)
-        except MovedKeyError as moved:
+            await many_upserts.ManyUpserts(conflict, writing).write(found)
+        except many_upserts.MovedKeyError as moved:
             async with aclosing(moved.parts) as parts:
                 async for writing.proposed in parts:
                     await writing.touched.limit()

@@ -15,6 +15,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, TableInput, ValuesList
@@ -43,7 +44,6 @@ from dsdb.sql.plan.rewrites.filters import (
 )
 from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries, unpack_arrays
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
-from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
 from dsdb.sql.plan.rewrites.unused import (
     compare_with_extremes,
     inline_values,
@@ -54,6 +54,9 @@ from dsdb.sql.plan.rewrites.unused import (
     remove_unused_orders,
 )
 from dsdb.sql.types.sql_type import BOOL
+
+with deferrable_imports():
+    from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
 
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
 """Returns a node that gives the same rows; the node itself if it has nothing to change."""
