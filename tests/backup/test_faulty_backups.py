@@ -21,6 +21,7 @@ from test_restored_definitions import entered, rows
 import dsdb
 from dsdb.backup import directory_lock, incremental, service, table_files, writing
 from dsdb.backup.folder import BackupFolder
+from dsdb.backup.manifest import write_manifest
 from dsdb.driver.connection import Connection
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectInUseError
 
@@ -188,6 +189,21 @@ def test_definitions_that_cannot_be_shown_do_not_prevent_a_backup(
     monkeypatch.setattr(writing, "create_statements", fail)
     node.execute(f"BACKUP INTO '{tmp_path}'; CHECK BACKUP '{tmp_path}'")
     assert (tmp_path / "schema.sql").read_text() == "-- The definitions cannot be shown as SQL: no text\n"
+
+
+@pytest.mark.parametrize(("is_written", "message"), [(False, "Input/output error"), (True, "is complete, but may not be durable")])
+def test_a_failed_write_of_the_manifest_tells_whether_the_backup_exists(
+    node: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_written: bool, message: str
+) -> None:
+    def write(folder: BackupFolder, name: str, saved: Any) -> None:
+        if is_written or name != "backup.json":
+            write_manifest(folder, name, saved)
+        if name == "backup.json":
+            raise OSError(errno.EIO, "Input/output error")
+
+    monkeypatch.setattr(writing, "write_manifest", write)
+    assert message in refusal(node, f"BACKUP INTO '{tmp_path}'")
+    assert (tmp_path / "backup.json").exists() == is_written
 
 
 def test_roles_that_are_gone_get_nothing(node: Connection, tmp_path: Path) -> None:

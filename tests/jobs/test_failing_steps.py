@@ -3,6 +3,7 @@
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import confluent_kafka
@@ -10,7 +11,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from dsdb.jobs import cron_jobs, released_keys, table_statistics
+from dsdb.jobs import backup_schedules, cleanup, cron_jobs, garbage_collection, released_keys, table_statistics
 from dsdb.jobs.change_feeds import feed_run, kafka_sink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaClient
 from dsdb.jobs.change_feeds.rounds import RefusedError, SinkError
@@ -24,7 +25,8 @@ from dsdb.sql.catalog.jobs.change_feeds import FeedState, change_feeds, put_feed
 from dsdb.sql.errors import CannotConnectNowError
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, RangeUnavailableError
-from dsdb.storage.keys import TABLE_PREFIX, system_key
+from dsdb.sql.session.state.result import Result
+from dsdb.storage.keys import TABLE_PREFIX, prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.txn import KvTransaction
 from tests.jobs.test_row_ttl import TTL, expire, run
@@ -137,6 +139,9 @@ def test_a_row_ttl_tells_why_rows_are_left(monkeypatch: pytest.MonkeyPatch) -> N
         await run(host, "INSERT INTO t VALUES (1, '2000-01-01'); CREATE TRIGGER guard BEFORE DELETE ON t EXECUTE FUNCTION f()")
         assert await expire(host, "t") == "insufficient_privilege"
         await run(host, "DROP TRIGGER guard ON t")
+        await run(host, "CREATE ROLE ann; ALTER TABLE t OWNER TO ann; REVOKE USAGE ON SCHEMA public FROM PUBLIC")
+        assert await expire(host, "t") == "permission denied for schema public"
+        await run(host, "ALTER TABLE t OWNER TO root")
         with monkeypatch.context() as patch:
             fail_commits(patch, TABLE_PREFIX, [UNAVAILABLE] * 1_000)
             with pytest.raises(CannotConnectNowError):
@@ -169,6 +174,38 @@ def test_a_subscription_shows_errors_of_the_cluster_and_bugs(monkeypatch: pytest
 
     monkeypatch.setattr(PostgresPublishers, "connect", connect)
     on_one_node(body)
+
+
+@pytest.mark.parametrize(
+    ("subject", "shown", "is_own"),
+    [
+        ("DATABASE shop", ("shop", "public", "t"), True),
+        ("DATABASE other", ("shop", "public", "t"), False),
+        ("TABLE public.t, public.u", ("shop", "public", "u"), True),
+        ("TABLE public.tt", ("shop", "public", "t"), False),
+    ],
+)
+def test_a_schedule_knows_the_backup_of_a_dead_node_by_its_subject(subject: str, shown: tuple[str, ...], is_own: bool) -> None:
+    assert backup_schedules._is_of(SimpleNamespace(subject=subject, database="shop"), Result("SHOW", rows=[shown])) == is_own
+
+
+def test_the_clean_up_sweeps_the_tokens_of_all_tables_when_that_is_due() -> None:
+    async def body(host: Host) -> None:
+        await run(host, "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1), (2) RETURNING xmin; DELETE FROM t WHERE id = 2")
+        [token, _, row] = await host.parts.services.begin().scan(prefix_span(TABLE_PREFIX))
+        host.parts.cleanup._sweep_at = 0
+        await trio.sleep(cleanup.INTERVAL_S + 1)
+        assert await host.parts.services.begin().scan(prefix_span(TABLE_PREFIX)) == [token, row]
+
+    on_one_node(body)
+
+
+def test_the_collector_joins_old_marks_without_losing_writes() -> None:
+    progress, count = garbage_collection._Progress(b""), garbage_collection.MARKS_MAX + 1
+    for now in range(1, count + 1):
+        progress.mark(10 * now, now)
+    assert len(progress.marks) < count
+    assert (progress.writes_until(count), progress.writes_until(3)) == (10 * count, 20)
 
 
 # ---- Changefeeds ----
@@ -228,6 +265,16 @@ def test_a_feed_of_the_first_release_fails_with_a_bad_url(tmp_path: Path) -> Non
     on_one_node(body)
 
 
+def test_a_feed_sends_vectors_as_lists(tmp_path: Path) -> None:
+    async def body(host: Host) -> None:
+        await run(host, "CREATE EXTENSION vector; CREATE TABLE t (id INT PRIMARY KEY, v vector(2)); INSERT INTO t VALUES (1, '[1, 2]')")
+        await run(host, f"CREATE CHANGEFEED f FOR TABLE t INTO '{tmp_path}'")
+        await until(has_rows(tmp_path, {1}))
+
+    on_one_node(body)
+    assert [json.loads(file.read_text())["v"] for file in tmp_path.glob("*.jsonl")] == [[1, 2]]
+
+
 def test_a_feed_names_a_server_that_refuses_connections(closed_port: str) -> None:
     async def body(host: Host) -> None:
         await run(host, f"{TABLE}; CREATE CHANGEFEED f FOR TABLE t INTO 'http://{closed_port}/changes'")
@@ -244,6 +291,10 @@ def test_a_kafka_client_names_what_is_missing(closed_port: str, monkeypatch: pyt
     client = KafkaClient(place)
     with pytest.raises(SinkError, match=r"Broker transport failure|Timed out"):
         client.partitions()
+    monkeypatch.setattr(kafka_sink, "SILENT_S", 0.1)
+    client.send(b"row")
+    with pytest.raises(SinkError, match=r"Connection refused|do not answer"):
+        client.flush()
     client.close()
     monkeypatch.setattr(destinations.importlib.util, "find_spec", lambda _: None)
     with pytest.raises(SinkError, match="pip install"):

@@ -16,10 +16,11 @@ from dsdb.jobs.subscriptions.target import SubscriberSession, SupersededError
 from dsdb.postgres_client import pgoutput
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.jobs.subscriptions import Progress, SubscribedTable, all_progress, put_row
-from dsdb.sql.errors import ProtocolViolationError, SqlError
+from dsdb.sql.errors import ProtocolViolationError, SerializationError, SqlError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.session.state.session_state import SessionState
+from tests.jobs.test_failing_steps import fail_calls
 from tests.sql.conformance import LocalDatabase
 
 INT4, INT8, TEXT = 23, 20, 25
@@ -427,5 +428,17 @@ def test_the_first_nan_of_a_column_arrives_at_the_next_attempt() -> None:
             for expected in ([], [("NaN",)]):
                 await found.apply(messages)
                 assert await found.rows("SELECT n::text FROM t1") == expected
+
+    trio.run(main)
+
+
+def test_a_conflict_is_tried_again_and_an_owner_must_stay_a_superuser(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        async with subscriber(KEYED) as found:
+            fail_calls(monkeypatch, SubscriberSession, "commit", errors := [SerializationError("a conflict")])
+            await found.apply(transaction(10, relation(1), change(1, None, (1, 1, "a"))))
+            assert (errors, await found.rows("TABLE t1")) == ([], [(1, 1, "a")])
+            await found.rows("CREATE ROLE ann SUPERUSER; ALTER SUBSCRIPTION s OWNER TO ann; ALTER ROLE ann NOSUPERUSER")
+            assert "is no superuser" in await found.failure([])
 
     trio.run(main)
