@@ -43,7 +43,7 @@ def _files(folder: str, names: str) -> str:
 
 
 COMMANDS = (
-    *(_tests(f"tests/{folder}") for folder in ("raft", "store", "txn", "backup", "jobs", "sql/ddl")),
+    *(_tests(f"tests/{folder}") for folder in ("raft", "store", "txn", "backup", "jobs", "sql/ddl", "sql/statistics")),
     _tests(_files("released", "released_keys"), _files("sql/plan", "index_comparison")),
     _tests("-m 'not long' tests/sql/execute tests/sql/locks tests/sql/history tests/sql/session"),
     _tests(

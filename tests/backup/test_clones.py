@@ -11,6 +11,7 @@ from test_restored_definitions import SHOWN, entered, rows, state
 import dsdb
 from dsdb.backup import index_copies
 from dsdb.backup.index_copies import IndexCopies
+from dsdb.backup.new_oids import NewOids
 from dsdb.driver.connection import Connection
 from dsdb.jobs import VersionHolds
 from dsdb.sql.catalog.catalog import IndexGarbage
@@ -224,3 +225,8 @@ def test_columns_of_objects_name_those_of_the_clone(node: Connection) -> None:
             source.execute(f"CREATE INDEX computed ON notes {index}")
             assert sqlstate_of(node, "CREATE DATABASE naming_refused TEMPLATE naming") == "0A000"
             source.execute("DROP INDEX computed")
+
+
+def test_the_id_of_an_object_that_a_copy_lacks_never_names_another() -> None:
+    oids = NewOids({1: 2, 2: 3})
+    assert [oids._new_id(number) for number in (1, 2, 3, 4)] == [2, 3, 1, 4]

@@ -3,7 +3,6 @@
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import confluent_kafka
@@ -14,20 +13,22 @@ from msgspec.structs import replace
 from dsdb.jobs import backup_schedules, cleanup, cron_jobs, garbage_collection, released_keys, table_statistics
 from dsdb.jobs.change_feeds import feed_run, kafka_sink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaClient
-from dsdb.jobs.change_feeds.rounds import RefusedError, SinkError
+from dsdb.jobs.change_feeds.rounds import RefusedError, SinkError, next_step
 from dsdb.jobs.released_keys import ReleasedKeys
 from dsdb.kv.requests import CollectGarbageRequest
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.admin import destinations
 from dsdb.sql.admin.destinations import KafkaPlace
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
+from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
 from dsdb.sql.catalog.jobs.change_feeds import FeedState, change_feeds, put_feed
-from dsdb.sql.errors import CannotConnectNowError
+from dsdb.sql.errors import CannotConnectNowError, UndefinedTableError
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, RangeUnavailableError
+from dsdb.sql.rows.staged_import import StagedImport, put_import
 from dsdb.sql.session.state.result import Result
 from dsdb.storage.keys import TABLE_PREFIX, prefix_span, system_key
-from dsdb.storage.timestamp import MIN_TIMESTAMP
+from dsdb.storage.timestamp import MIN_TIMESTAMP, before
 from dsdb.txn import KvTransaction
 from tests.jobs.test_row_ttl import TTL, expire, run
 from tests.node.hosts import Host, until
@@ -87,6 +88,20 @@ def test_the_row_of_an_import_and_its_cancellation_are_written_again(monkeypatch
         await jobs.cancel(listed.job_id)
         await jobs.write_now()
         assert job.scope.cancel_called
+
+    on_one_node(body)
+
+
+def test_a_resumable_import_without_new_parts_is_done_or_interrupted_until_it_is_cancelled() -> None:
+    async def body(host: Host) -> None:
+        jobs, txn = host.parts.imports, host.parts.services.begin()
+        for job_id in (1, 2):
+            fields = {"database_id": FIRST_DATABASE_ID, "table_id": job_id, "name": "t", "source": "t.csv", "began_us": 0, "rows": 3}
+            put_import(txn, StagedImport(job_id=job_id, touched=1, is_done=job_id == 1, **fields))
+        await txn.commit()
+        assert sorted((job.job_id, job.state) for job in await jobs.jobs()) == [(1, "succeeded"), (2, "interrupted")]
+        await jobs.cancel(2)
+        assert [job.job_id for job in await jobs.jobs()] == [1]
 
     on_one_node(body)
 
@@ -186,7 +201,8 @@ def test_a_subscription_shows_errors_of_the_cluster_and_bugs(monkeypatch: pytest
     ],
 )
 def test_a_schedule_knows_the_backup_of_a_dead_node_by_its_subject(subject: str, shown: tuple[str, ...], is_own: bool) -> None:
-    assert backup_schedules._is_of(SimpleNamespace(subject=subject, database="shop"), Result("SHOW", rows=[shown])) == is_own
+    schedule = BackupSchedule(name="", owner_id=0, subject=subject, database="shop", place="", recurring="", full="", due_ms=0)
+    assert backup_schedules._is_of(schedule, Result("SHOW", rows=[shown])) == is_own
 
 
 def test_the_clean_up_sweeps_the_tokens_of_all_tables_when_that_is_due() -> None:
@@ -261,6 +277,21 @@ def test_a_feed_of_the_first_release_fails_with_a_bad_url(tmp_path: Path) -> Non
         await stored_feed(host, tmp_path, format="http")
         await run(host, "ALTER CHANGEFEED f RESUME")
         await shows(host, FEEDS, "Mend it with ALTER CHANGEFEED")
+
+    on_one_node(body)
+
+
+def test_a_step_of_a_feed_begins_only_after_its_table_was_created() -> None:
+    async def body(host: Host) -> None:
+        services, now = host.parts.services, host.parts.oracle.fresh
+        early = await now()
+        await run(host, TABLE)
+        table_id = host.parts.leases.newest.table(FIRST_DATABASE_ID, "t").table_id
+        created, _ = await services.begin().version_of(system_key("table", table_id))
+        steps = [await next_step(services, table_id, before(created), until) for until in (created, await now())]
+        assert [(len(step.rounds), step.until) for step in steps] == [(0, before(created)), (1, created + 1)]
+        with pytest.raises(UndefinedTableError):
+            await next_step(services, table_id + 99, early, await now())
 
     on_one_node(body)
 

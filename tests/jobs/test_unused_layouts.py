@@ -2,10 +2,13 @@
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from dsdb.env import Address
+from dsdb.jobs import unused_layouts
 from dsdb.jobs.cleanup import INTERVAL_S
 from dsdb.jobs.unused_layouts import LAYOUTS_MIN
+from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.errors import SqlError
 from tests.node.hosts import Host, Hosts, simulate
@@ -89,4 +92,19 @@ def test_versions_above_the_threshold_keep_their_layouts_and_a_draft_goes_on(mod
         assert await table.session.value("SELECT sum(m) FROM t") == 4
         assert await table.session.value("SELECT min(m) FROM t AS OF SYSTEM TIME '-1s'") == 1
 
+    simulate(body)
+
+
+def test_layouts_stay_if_their_table_has_changed_since_the_search(monkeypatch):
+    async def body(hosts: Hosts) -> None:
+        table = await Table().create(hosts)
+        catalogs, before = table.host.parts.leases, table.layout_ids()
+        searched = catalogs.newest.table(FIRST_DATABASE_ID, "t")
+        await unused_layouts._remove({99}, searched, searched, catalogs)
+        await unused_layouts._remove(set(before), searched, replace(searched, table_id=99), catalogs)
+        await catalogs.raise_barriers([searched], b"of a schema change")
+        await unused_layouts._remove(set(before), searched, searched, catalogs)
+        assert table.layout_ids() == before
+
+    monkeypatch.setattr(unused_layouts, "IDLE_POLLS", 2)
     simulate(body)

@@ -3,10 +3,12 @@
 import pytest
 
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import KvError, KvErrorDetail, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
+from dsdb.kv.errors import KvError, KvErrorDetail, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Refused, Unavailable
 from dsdb.kv.ids import RangeId, StoreId
+from dsdb.kv.intent_requests import TxnStatus
 from dsdb.raft.messages import ReplicaId
-from dsdb.txn.port_errors import port_error
+from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError
+from dsdb.txn.port_errors import lost_error, port_error, unknown_outcome
 
 DESCRIPTOR = RangeDescriptor(RangeId(7), b"a", b"b", 1, (), ReplicaId(1))
 
@@ -23,3 +25,8 @@ DESCRIPTOR = RangeDescriptor(RangeId(7), b"a", b"b", 1, (), ReplicaId(1))
 )
 def test_users_read_words(detail: KvErrorDetail, words: str) -> None:
     assert str(port_error(KvError(detail))) == words
+
+
+def test_only_a_transaction_that_has_surely_ended_may_be_repeated() -> None:
+    assert type(port_error(KvError(Refused()))) is type(lost_error(TxnStatus.COMMITTED)) is TransactionRetryError
+    assert type(unknown_outcome(TxnStatus.STAGING)) is AmbiguousCommitError
