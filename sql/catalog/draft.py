@@ -36,6 +36,7 @@ from dsdb.sql.catalog.row_layouts import is_rewritten, is_same_definition
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
+from dsdb.sql.catalog.table_fields import table_losing_used_columns
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -297,6 +298,8 @@ def _check_rewrites(changes: Changes, drafted: Catalog, applied: Catalog) -> Non
 
 def _check_views(changes: Changes, applied: Catalog) -> Iterator[None]:
     """Check that views and routines find all that they read: others may have made one of a table that this draft drops, or the reverse."""
+    if (changing := table_losing_used_columns(changes, applied)) is not None:
+        raise changed_by_others(changing, applied)
     for (_, number), (old, new) in changes.items():
         if not isinstance(old or new, TableDescriptor | Member):
             continue

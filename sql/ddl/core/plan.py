@@ -30,6 +30,7 @@ from dsdb.sql.errors import LockNotAvailableError, SqlError
 from dsdb.sql.locks.lock_rows import Lock, table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError
 from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.timeline import Blocker, waiting_for_lock
 
@@ -117,7 +118,16 @@ async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T | Obstacle]]
     execution.release_catalog()
     give_up_at = deadline_of(execution)
     while isinstance(result := await catalogs.change(locked_edit, committed=committed), Obstacle):
-        await (take(result.locks, execution) if result.table is None else wait_for_change(result.table, execution, give_up_at))
+        if result.table is None:
+            await take(result.locks, execution)
+        elif execution.session.locks.claims:
+            await wait_idle(result.table, execution)
+        else:
+            # Implicit locks that nobody watches need no new attempt.
+            implicit = _give_back_locks(execution)
+            await wait_for_change(result.table, execution, give_up_at)
+            session.locks.of_transaction.update(implicit)
+            await take_implicit(session, execution.services)
     execution.attempt.notices += catalogs.format_warnings(execution.catalog)
     return result
 
@@ -172,17 +182,26 @@ async def edit_idle(edit: Callable[[CatalogEditor], Awaitable[T]], editor: Catal
 
 
 async def wait_idle(table: TableDescriptor, execution: Execution) -> NoReturn:
-    """Wait, within a transaction block, for the end of a table's unfinished change.
+    """Wait for the end of a table's unfinished change, and let the statement start again.
 
-    Raises LockNotAvailableError; else DeadlineExceededError, because the transaction uses an older version of the table.
+    Raises LockNotAvailableError; else DeadlineExceededError, because the statement has used an older version of the table.
     """
     execution.release_catalog()  # otherwise the change would wait for this statement
+    if execution.is_alone or not execution.is_in_txn_block:
+        _give_back_locks(execution)
     give_up_at = deadline_of(execution)
     if execution.session.settings.is_postgres_mode:
         # The change may be waiting for this transaction, and the search for deadlocks sees only this kind of wait.
         await wait_for_holders([table_lock(table, LockMode.SHARE_UPDATE_EXCLUSIVE)], execution, lambda desc: (desc.transaction,))
     await wait_for_change(table, execution, give_up_at)
     raise DeadlineExceededError(f'table "{table.name}" was changed meanwhile')
+
+
+def _give_back_locks(execution: Execution) -> dict[Lock, None]:
+    """Release and return the locks of a statement outside a transaction block, because a job locks its table for its last step."""
+    held = dict(execution.session.locks.of_transaction)
+    execution.session.locks.give_back(held)
+    return held
 
 
 def deadline_of(execution: Execution) -> float:

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import NotAtOnceError
-from dsdb.sql.catalog.table_fields import overrides_job
+from dsdb.sql.catalog.table_fields import overrides_job, table_losing_used_columns
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.ddl.core.partition_rules import changes_partitions
 from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
@@ -58,6 +58,7 @@ def ways_of_edit(editor: CatalogEditor) -> list[Way]:
         return [Way.ONE_COMMIT, Way.ONLINE, Way.DRAFT] if is_online else [Way.ONE_COMMIT, Way.DRAFT]
     # A draft waits for the end of the job.
     is_online = is_online and not any(overrides_job(old, new) for old, new in _replaced_tables(editor.changes))
+    is_online = is_online and table_losing_used_columns(editor.changes, editor.catalog) is None
     return [Way.ONLINE, Way.DRAFT] if is_online else [Way.DRAFT]
 
 
@@ -75,8 +76,9 @@ def note_disturbed_tables(editor: CatalogEditor, execution: Execution) -> None:
 
 
 def busy_table(editor: CatalogEditor) -> TableDescriptor | None:
-    """Return a table with an unfinished change that an editor changes; None if there is none."""
-    return next((old for old, _ in editor.changes.values() if isinstance(old, TableDescriptor) and old.pending), None)
+    """Return a table with an unfinished change that an editor changes, or whose columns it may lose; None if there is none."""
+    changed = next((old for old, _ in editor.changes.values() if isinstance(old, TableDescriptor) and old.pending), None)
+    return changed or table_losing_used_columns(editor.changes, editor.catalog)
 
 
 def _replaced_tables(changes: Changes) -> list[tuple[TableDescriptor, TableDescriptor]]:

@@ -167,7 +167,9 @@ class _PolicyChange:
         tree = stored_tree(stored.text, Use.POLICY, self._table, binder.names, stored.references)
         used = {column.name for column in own_columns(tree)}
         compile_condition(tree, self._table, binder)
-        return stored.text, stored.references, {column.column_id: column.name for column in self._table.columns if column.name in used}
+        # During a conversion, the hidden column that will replace another one has the same name.
+        columns = {column.column_id: column.name for column in self._table.columns if column.name in used and not column.hidden}
+        return stored.text, stored.references, columns
 
 
 def compile_condition(tree: ParseTree, table: TableDescriptor, binder: StatementBinder) -> None:
