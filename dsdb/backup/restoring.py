@@ -405,7 +405,11 @@ class _Load:
     async def write(self, files: Sequence[TableFile], execution: Execution) -> None:
         """Write the rows between the keys of some files.  Raises SqlErrors."""
         if files is self._begun:
-            raise SerializationError(f'could not serialize access: "{self._old.name}" was changed while it was restored')
+            raise SerializationError(
+                f'could not serialize access: the restore of "{self._old.name}" was interrupted',
+                detail="Another transaction has changed the table, or this node was paused or cut off.",
+                hint="Run the statement again.",
+            )
         await execution.check_and_release_catalog()
         self._begun = files
         table = self._table(execution.catalog)
