@@ -9,8 +9,10 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.effects import table_names
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import (
@@ -43,6 +45,9 @@ from dsdb.sql.types.key_forms import key_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import CorruptionError, KeyFormatError
 from dsdb.storage.keys import decode_index_prefix
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 
 CATALOG_ERROR_CLASSES = frozenset({"22", "23", "3D", "3F", "42", "XX"})
 """SQLSTATE classes of errors that may be due to an outdated catalogue, such as a table that now exists, or a row of a later layout."""
@@ -88,9 +93,20 @@ def finish_error(error: SqlError, catalog: Catalog, access: Access) -> None:
         table = catalog.table_by_id(table_id)
         if table is not None and not access.may_read(table, column_ids):
             error.detail = otherwise
+        elif table is not None and error.detail is not None:
+            error.detail = with_names_for_ids(error.detail, table, catalog)
     if error.table is not None and error.schema is None:
         schema = catalog.schema_by_id(error.schema_id)
         error.schema = PUBLIC_SCHEMA if schema is None else schema.name
+
+
+def with_names_for_ids(detail: str, table: TableDescriptor, catalog: Catalog) -> str:
+    """Return the detail of a key whose expressions name functions and types as users do.  Their stored texts have ids."""
+    key, separator, values = detail.partition(")=(")
+    for text in sorted({part.text for index in table.indexes for part in index.expressions if "pg_" in part.text}, key=len, reverse=True):
+        if text in key:
+            key = key.replace(text, display_for_dumps(catalog, table).expression(text, table))
+    return key + separator + values
 
 
 async def translate_errors(batches: AsyncIterator[pa.RecordBatch], catalog: Catalog, access: Access) -> AsyncIterator[pa.RecordBatch]:

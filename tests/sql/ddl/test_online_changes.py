@@ -365,3 +365,19 @@ def test_a_table_stays_closed_longer_than_the_time_limit_of_its_barrier(monkeypa
 
     monkeypatch.setattr("dsdb.sql.statements.transactions.schema_barriers.EXTEND_S", 0.001)
     run(scenario)
+
+
+@pytest.mark.parametrize("option", ["", "CONCURRENTLY"])
+def test_a_duplicate_key_names_the_functions_of_its_index_as_users_do(option: str) -> None:
+    async def scenario(one: Client, _: Client) -> None:
+        await one.run("CREATE FUNCTION half(int) RETURNS int IMMUTABLE RETURN $1 / 2")
+        with pytest.raises(SqlError) as old_rows:
+            await one.run(f"CREATE UNIQUE INDEX {option} ON t (half(id))")
+        assert old_rows.value.detail.startswith("Key (public.half(id))=(")
+        await one.run("DELETE FROM t WHERE id % 2 = 1")
+        await one.run(f"CREATE UNIQUE INDEX {option} ON t (half(id))")
+        with pytest.raises(SqlError) as new_row:
+            await one.run("INSERT INTO t (id) VALUES (3)")
+        assert new_row.value.detail == "Key (public.half(id))=(1) already exists."
+
+    run(scenario)

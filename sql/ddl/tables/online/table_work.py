@@ -33,12 +33,20 @@ from dsdb.sql.ddl.tables.online.column_backfill import ColumnBackfill
 from dsdb.sql.ddl.tables.online.index_backfill import load_index
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
-from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, InvalidParameterError, NotNullViolationError, concerning
+from dsdb.sql.errors import (
+    CheckViolationError,
+    FeatureNotSupportedError,
+    InvalidParameterError,
+    NotNullViolationError,
+    SqlError,
+    concerning,
+)
 from dsdb.sql.execute.writes.foreign_keys import check_parents
 from dsdb.sql.execute.writes.unique_keys import all_duplicates, duplicate_entry
 from dsdb.sql.ports.counters import Command, Counters, Progress
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.slices import pause
+from dsdb.sql.session.context.port_failures import with_names_for_ids
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.column_changes import first_of_each
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
@@ -83,7 +91,12 @@ class TableWork:
     async def do(self, work: Work) -> None:
         """Do one piece of work.  Raises SqlErrors about the first row that is wrong, PortError."""
         with index_progress(work, self._binder.database.name, self._table.table_id, self._runner, self._services.cluster.counters):
-            await self._do(work)
+            try:
+                await self._do(work)
+            except SqlError as error:
+                # The new index will not be in the catalogue in which the statement ends.
+                error.detail = error.detail and with_names_for_ids(error.detail, self._table, self._binder.catalog)
+                raise
 
     async def _do(self, work: Work) -> None:
         runner = self._runner
