@@ -48,7 +48,12 @@ def parse_create_statistics(parser: Parser) -> CreateStatisticsStatement:
     parser.expect("ON")
     keys = tuple(parser.listed(lambda: _key(parser)))
     parser.expect("FROM")
-    return CreateStatisticsStatement(name=name, if_not_exists=if_not_exists, kinds=kinds, keys=keys, table=take_relation(parser))
+    table = take_relation(parser)
+    if parser.take("AS") or parser.is_name():
+        # PostgreSQL accepts an alias, and ignores it.
+        parser.identifier()
+        parser.columns()
+    return CreateStatisticsStatement(name=name, if_not_exists=if_not_exists, kinds=kinds, keys=keys, table=table)
 
 
 def _key(parser: Parser) -> exp.Expr:
