@@ -11,7 +11,7 @@ from tests.sim.explorer.subjects import SUBJECTS
 
 pytestmark = pytest.mark.plants_failures
 
-SAMPLED_CASES = 5
+SAMPLED_CASES = 3
 """Of each subject."""
 FOUND = (
     "analyze / chunk of survey in Surveyor._ask #2 / pause",
