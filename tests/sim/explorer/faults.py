@@ -23,6 +23,8 @@ from tests.sim.simulated_time import freezer
 
 HELD_S = 0.3
 """A brief fault holds its step for so long, so that the rival gets in between."""
+SERVED_S_MAX = 10.0
+"""A step whose reply is to be lost waits for that reply for so long at most."""
 _REFUSALS = (KvError, RpcError, PortError, SqlError)
 
 
@@ -53,15 +55,13 @@ class Striker:
 
     async def lose_reply(self, site: Site, proceed: Proceed) -> NoReturn:
         """The step has its effect, and its sender gets an error."""
-        with suppress(*_REFUSALS):
-            await proceed()
+        await self._wait_served(proceed)
         await self._hold()
         raise lost_reply(site)
 
     async def cut_off(self, site: Site, proceed: Proceed) -> NoReturn:
         """The reply is lost, and the node reaches no other until these have replaced it."""
-        with suppress(*_REFUSALS):
-            await proceed()
+        await self._wait_served(proceed)
         network = self._cluster.hosts.network
         for other in self._cluster.nodes:
             if other is not site.host:
@@ -96,6 +96,12 @@ class Striker:
         """The operator cancels the operation while the step is under way."""
         await self._hold(lambda: self._subject.cancel(self._cluster))
         return await proceed()
+
+    async def _wait_served(self, proceed: Proceed) -> None:
+        """Make a step, and drop its result.  The fault follows also if the step's task is cancelled, or the operation ends meanwhile."""
+        self.has_begun = True
+        with suppress(*_REFUSALS), trio.move_on_after(SERVED_S_MAX, shield=True):
+            await proceed()
 
     def _begin(self, host: Host | None) -> None:
         self.has_begun, self._cluster.struck = True, host
