@@ -241,7 +241,7 @@ detail: Failing row contains (2, a, {b,A}, a).
 INSERT INTO public.u (id) VALUES (2);
 ---
 23505 duplicate key value violates unique constraint "u_expr_idx"
-detail: Key (a OPERATOR(pg_operator."13".*) 2)=(xyxy) already exists.
+detail: Key (a OPERATOR(public.*) 2)=(xyxy) already exists.
 
 SELECT *, ARRAY(SELECT id FROM public.w ORDER BY 1) FROM public.v ORDER BY e, a;
 ---
