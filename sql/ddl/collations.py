@@ -12,7 +12,7 @@ from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.ddl.core.new_objects import check_may_create, names_for_new
+from dsdb.sql.ddl.core.new_objects import names_for_new
 from dsdb.sql.ddl.core.objects import MemberObject, Place
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import (
@@ -92,7 +92,6 @@ def plan_collation(statement: CollationStatement, binder: StatementBinder) -> Dd
         if names.user_collation((names.schema_of(new), name)) is not None:
             if not statement.if_not_exists:
                 raise DuplicateObjectError(f'collation "{name}" already exists')
-            check_may_create(statement.name, editor.catalog, binder.session)
             return (Notice(f'collation "{name}" already exists, skipping', DuplicateObjectError.sqlstate),)
         editor.put(msgspec.structs.replace(new, collation_id=await editor.new_id()))
         return ()

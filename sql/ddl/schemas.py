@@ -164,7 +164,6 @@ def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
         name, names = new_schema_name(statement, session), names_of(editor.catalog, session)
         if is_schema(name, names):
             if statement.if_not_exists:
-                _check_may_create(editor, session)
                 return (Notice(f'schema "{name}" already exists, skipping', DuplicateSchemaError.sqlstate),)
             raise DuplicateSchemaError(f'schema "{name}" already exists')
         check_schema_name(name)
@@ -183,15 +182,10 @@ def new_schema_name(statement: CreateSchemaStatement, session: SessionState) -> 
     return statement.name or (session.current_user if statement.owner is None or statement.owner in PRESENT_USER else statement.owner)
 
 
-def _check_may_create(editor: CatalogEditor, session: SessionState) -> None:
-    database = place_of(editor.catalog, session).database
-    if not Access(editor.catalog, session.current_user).rights(database) & Right.CREATE:
-        raise denied(database)
-
-
 def _create_public(owner: str | None, editor: CatalogEditor, session: SessionState) -> None:
     place, access = place_of(editor.catalog, session), Access(editor.catalog, session.current_user)
-    _check_may_create(editor, session)
+    if not access.rights(place.database) & Right.CREATE:
+        raise denied(place.database)
     if owner == DATABASE_OWNER.name:
         access.check_owner(place.database)
     PublicSchema(place).create(editor, None if owner == DATABASE_OWNER.name else new_owner_id(owner, editor, session))

@@ -26,7 +26,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names, refuse_system
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Position
-from dsdb.sql.ddl.core.new_objects import check_may_create, names_for_new, new_place
+from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, Dependency, Place, RelationObject, visible_column
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, UndefinedTableError
@@ -113,7 +113,6 @@ def plan_create_sequence(statement: CreateSequenceStatement, binder: StatementBi
         names = await names_for_new(parts, editor, binder.session)
         place = new_place(names, editor.catalog, parts, if_not_exists=statement.if_not_exists)
         if isinstance(place, Notice):
-            check_may_create(parts, editor.catalog, binder.session)
             return (place,)
         placed = placed_sequence(sequence, await editor.new_id(), names.database_id, place)
         editor.add_sequence(_with_owner(placed, statement.options, names))

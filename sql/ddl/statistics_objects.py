@@ -19,7 +19,6 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.statistics_objects import STATISTICS_KINDS, StatisticsDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ddl.core.checks import is_temporary
-from dsdb.sql.ddl.core.new_objects import check_may_create
 from dsdb.sql.ddl.core.objects import AUTOMATIC, Dependency, MemberObject, Place, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.objects import Table
@@ -117,7 +116,6 @@ def plan_create_statistics(statement: CreateStatisticsStatement, binder: Stateme
         if has_statistics(editor.catalog, schema_of(new), new.name):
             if not statement.if_not_exists:
                 raise DuplicateObjectError(f'statistics object "{new.name}" already exists')
-            check_may_create(statement.name, editor.catalog, binder.session)
             return (Notice(f'statistics object "{new.name}" already exists, skipping', DuplicateObjectError.sqlstate),)
         editor.put(msgspec.structs.replace(new, statistics_id=await editor.new_id()))
         return TableChange(table, table)

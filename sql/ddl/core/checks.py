@@ -196,8 +196,8 @@ def check_may_drop_type(labels: EnumLabels, database: DatabaseDescriptor, access
         check_owns_type(labels, database, access)
 
 
-def check_may_create_in(schema_id: int, database: DatabaseDescriptor, access: Access, catalog: Catalog) -> None:
-    """Check that the user may create an object in a schema, or move one there.  Raises InsufficientPrivilegeError."""
+def check_may_place_type(schema_id: int, database: DatabaseDescriptor, access: Access, catalog: Catalog) -> None:
+    """Check that the user may create a type in a schema, or move one there.  Raises InsufficientPrivilegeError."""
     schema = catalog.schema_by_id(schema_id)
     if not (access.public_rights(database.database_id) if schema is None else access.rights(schema)) & Right.CREATE:
         raise InsufficientPrivilegeError(f"permission denied for schema {'public' if schema is None else schema.name}")
@@ -214,7 +214,7 @@ def check_type_changes(old: DatabaseDescriptor, new: DatabaseDescriptor, access:
     for type_id, labels in after.items():
         is_placed = type_id not in before or before[type_id].schema_id != labels.schema_id
         if is_placed and ("schema", labels.schema_id) not in editor.changes:
-            check_may_create_in(labels.schema_id, old, access, editor.catalog)
+            check_may_place_type(labels.schema_id, old, access, editor.catalog)
 
 
 def check_dependencies(editor: CatalogEditor, access: Access) -> None:

@@ -2,13 +2,11 @@
 
 from collections.abc import Sequence
 
-from dsdb.sql.bind.context.session import Session, current_database, names_of
+from dsdb.sql.bind.context.session import Session, names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX, SchemaDescriptor
-from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
-from dsdb.sql.ddl.core.checks import check_may_create_in
 from dsdb.sql.errors import DuplicateObjectError, DuplicateTableError
 from dsdb.sql.session.state.result import Notice
 
@@ -22,14 +20,6 @@ async def names_for_new(parts: Sequence[str], editor: CatalogEditor, session: Se
     editor.add_schema(schema)
     editor.catalog = editor.catalog.with_objects({("schema", schema.schema_id): schema})
     return names_of(editor.catalog, session)
-
-
-def check_may_create(parts: Sequence[str], catalog: Catalog, session: Session) -> None:
-    """Check the right to create an object that IF NOT EXISTS skips.  PostgreSQL checks it before it looks for the name."""
-    schema = names_of(catalog, session).new_place(parts)
-    if schema is None or not schema.is_temporary:
-        schema_id, access = 0 if schema is None else schema.schema_id, Access(catalog, session.current_user)
-        check_may_create_in(schema_id, current_database(catalog, session), access, catalog)
 
 
 def new_place(names: Names, catalog: Catalog, parts: Sequence[str], *, if_not_exists: bool) -> int | Notice:

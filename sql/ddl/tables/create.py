@@ -23,7 +23,7 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.not_nulls import with_fixed_names
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
-from dsdb.sql.ddl.core.new_objects import check_may_create, names_for_new, new_place
+from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.plan import DdlPlan, draft_editor
 from dsdb.sql.ddl.sequences import add_own_sequences
 from dsdb.sql.execute.plans.query_plan import QueryPlan
@@ -49,7 +49,6 @@ async def _skip_table(create: CreateInvalidTable, execution: Execution, editor: 
     place = new_place(await names_for_new(create.name, editor, execution.session), editor.catalog, create.name, if_not_exists=True)
     if not isinstance(place, Notice):
         raise create.error
-    check_may_create(create.name, editor.catalog, execution.session)
     return (place,)
 
 
@@ -57,7 +56,6 @@ async def _create_table(create: CreateTable, binder: StatementBinder, execution:
     names = await names_for_new(create.name, editor, execution.session)
     place = new_place(names, editor.catalog, create.name, if_not_exists=create.if_not_exists)
     if isinstance(place, Notice):
-        check_may_create(create.name, editor.catalog, execution.session)
         return (place,)
     editor.add_table(await new_table(create, place, editor, binder))
     return ()

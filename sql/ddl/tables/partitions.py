@@ -42,7 +42,7 @@ from dsdb.sql.catalog.partitioning import PartitionOf
 from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
-from dsdb.sql.ddl.core.new_objects import check_may_create, names_for_new, new_place
+from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.core.partition_rules import note_partitions
 from dsdb.sql.ddl.core.plan import draft_editor, edit_draft
@@ -94,7 +94,6 @@ class CreatePartitionPlan:
         names = await names_for_new(create.name, editor, execution.session)
         place = new_place(names, editor.catalog, create.name, if_not_exists=create.if_not_exists)
         if isinstance(place, Notice):
-            check_may_create(create.name, editor.catalog, execution.session)
             return Result("CREATE TABLE", notices=(place,))
         binder = self._binder.for_catalog(execution.catalog)
         parent = find_table(statement.parent, execution.catalog, execution.session)

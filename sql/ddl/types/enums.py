@@ -26,7 +26,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor, Ty
 from dsdb.sql.catalog.object_index import tables_naming, tables_with_type
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import TYPE_GRANTS
-from dsdb.sql.ddl.core.checks import TYPE_FIELDS, check_may_create_in, check_may_drop_type, check_owns_type, first_grants
+from dsdb.sql.ddl.core.checks import TYPE_FIELDS, check_may_drop_type, check_may_place_type, check_owns_type, first_grants
 from dsdb.sql.ddl.core.objects import CatalogObject, GraphOf, Place, place_of, renew_types
 from dsdb.sql.ddl.core.plan import DdlPlan, Edit, commit_change
 from dsdb.sql.ddl.tables.objects import TablePart
@@ -137,7 +137,7 @@ def plan_create_type(statement: CreateTypeStatement, binder: StatementBinder) ->
         place, access = place_of(editor.catalog, binder.session), Access(editor.catalog, binder.session.current_user)
         schema, database = place.names.new_place(statement.name), place.database
         schema_id = 0 if schema is None else schema.schema_id
-        check_may_create_in(schema_id, database, access, editor.catalog)
+        check_may_place_type(schema_id, database, access, editor.catalog)
         check_type_is_free(statement.name[-1], schema_id, place)
         made = Enum(place, EnumLabels(await editor.new_id(), statement.name[-1], values, schema_id))
         made.change(editor, values=values)
