@@ -77,6 +77,10 @@ KNOWN = (
         "An owner may rename, index and give away a table without CREATE on its schema, as in released versions.",
     ),
     Known(
+        "CREATE .*IF NOT EXISTS", "ok", "42501 permission denied for (schema|database)",
+        "IF NOT EXISTS skips an existing object also for a role that may not create it, as in released versions.",
+    ),
+    Known(
         "ALTER TABLE.*(DEFAULT|DROP NOT NULL)", "", "42601 .* is an identity column",
         "Released versions stored and restored SERIAL as an identity BY DEFAULT, so such columns may lose their default or NOT NULL.",
     ),

@@ -167,6 +167,8 @@ def _surviving(case: Case, value: Any) -> Any:
         return value.replace("\0", "")  # a column of documents with one is TEXT
     if isinstance(value, Clock) and case.writer == "pandas" and case.is_text:
         return Clock(value.nanoseconds // 1000 * 1000)
+    if isinstance(value, Moment) and value.is_zoned and (case.writer, case.format) == ("pandas", "json"):
+        return Moment(value.nanoseconds // 1000 * 1000, is_zoned=True)
     if isinstance(value, float) and not math.isfinite(value):
         return None if case.format == "json" or (case.writer == "pandas" and math.isnan(value)) else value
     return value

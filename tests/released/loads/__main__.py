@@ -87,8 +87,7 @@ def new_errors(seed: int, old: Version, new: Version) -> tuple[Load, dict[str, i
     load = with_timeouts(load, old.run(load), chance)
     errors = new.run(load).errors
     if errors and load.shared_rows and old.code == ALWAYS_QUEUES:
-        load = replace(load, set_up=(FIXED_SLOTS,))
-        errors = new.run(load).errors
+        errors = new.run(replace(load, set_up=(FIXED_SLOTS,))).errors
     known = old.run(load).errors if errors else {}
     # A client that is refused does not reach its timeout, so each error of an overload excuses the others.
     return load, {} if known.keys() - {"40001", "40P01"} else {name: count for name, count in errors.items() if name not in known}
