@@ -54,7 +54,14 @@ _STATES = """
     INSERT INTO states SELECT g, CASE WHEN g % 4000 >= 60 THEN g - 60 END, g % 60, g % 500, g, decode(md5(g::text), 'hex'), 'on'
         FROM generate_series(0, 19999) g; ANALYZE states"""
 _RANK = "SELECT max(ts_rank(v, q)) FROM articles, to_tsquery('simple', 'group3') q WHERE v @@ q"
+_THREE = """
+    CREATE TABLE a (id int PRIMARY KEY, b int); CREATE TABLE b (id int PRIMARY KEY, c int); CREATE TABLE c (id int PRIMARY KEY, name text);
+    INSERT INTO a SELECT g, g FROM generate_series(1, 50) g; INSERT INTO b TABLE a; INSERT INTO c SELECT id, 'name ' || id FROM a;
+    ANALYZE a; ANALYZE b; ANALYZE c"""
+_JOIN = "/* job=a{} */ SELECT a.id, c.name FROM a JOIN b ON b.id = a.b JOIN c ON c.id = b.c WHERE a.id = 7"
 CASES = {
+    "a constant comment": Case(_THREE, [_JOIN.format(17)] * 3000, "DROP TABLE a, b, c"),
+    "a varying comment": Case(_THREE, [_JOIN.format(job) for job in range(3000)], "DROP TABLE a, b, c"),
     "LIMIT 1 after a deletion": Case(f"{_SERIES}; {_PURGED}", ["SELECT ts FROM s WHERE m = 7 LIMIT 1"] * 200, _NO_SERIES),
     "sub-query, not analysed": Case(f"{_SERIES}; {_PURGED}", [_UNUSED] * 3, _NO_SERIES),
     "sub-query, analysed": Case(f"{_SERIES}; ANALYZE m; {_PURGED}", [_UNUSED] * 3, _NO_SERIES),
