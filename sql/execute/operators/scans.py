@@ -37,7 +37,7 @@ from dsdb.sql.ir.scalars import Comparator, comparator_of
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.tree.scalars import is_correlated
-from dsdb.sql.plan.tree.scans import BYTES_OF_ROW, LOOKUP_COST, SKIP_COST, SPAN_COST
+from dsdb.sql.plan.tree.scans import BYTES_OF_ROW, COLUMN_COST, LOOKUP_COST, NARROW_COLUMNS, SKIP_COST, SPAN_COST
 from dsdb.sql.ports.transactions import LockStrength, SpanScan
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.session.context.counts import ScanCounter
@@ -203,6 +203,9 @@ class ScanReader:
         self.decode: Callable[[bytes], Row] = of_key or codec.decoder(wanted, carried)
         self.stored_of: Callable[[tuple[bytes, bytes]], bytes] = _value_of if of_key is None else _key_of
         """Picks the argument of `decode` from a key and its value."""
+        is_decoded = of_key is None and not self.looks_up
+        self._width_cost = max(len(access.table.columns) - NARROW_COLUMNS, 0) * COLUMN_COST if is_decoded else 0.0
+        """What a stored row costs more than a narrow one.  The decoder passes over all its columns, also those that nobody needs."""
         by_keys = scan.index if self.looks_up and not scan.entry_conditions else None
         self._key_bytes = 0 if by_keys is None else row_key_bytes(self._rows, self._entries, by_keys.row_key)
         has_several = not (access.is_point or access.has_one_span)
@@ -340,7 +343,7 @@ class ScanReader:
         begun = 0 if self._neighbours else len(found) - (type(run.reader) is not Lockstep)
         if count > BULK_ROWS_MIN:
             run.meter.discount(count)
-        if run.meter.spend(count + begun * int(SPAN_COST)):
+        if run.meter.spend(count + int(count * self._width_cost) + begun * int(SPAN_COST)):
             await run.pause()
         return found
 

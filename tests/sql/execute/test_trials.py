@@ -112,3 +112,10 @@ def test_no_statement_begins_to_fail_when_duckdb_takes_it():
 def test_an_error_that_both_executors_meet_stays():
     with pytest.raises(DivisionByZeroError):
         _results(5_000, "SELECT sum(1 / (id - 4999)) FROM t")
+
+
+def test_wide_rows_use_up_a_budget_sooner_although_the_query_needs_few_of_their_columns():
+    widening = "ALTER TABLE t " + ", ".join(f"ADD c{number} int" for number in range(40))
+    query = "EXPLAIN ANALYZE SELECT max(b) FROM t WHERE id BETWEEN 1 AND 900"
+    narrow, _, wide = ["given up" in str(rows) for rows, _ in _results(2_000, query, widening, query)]
+    assert (narrow, wide) == (False, True)
