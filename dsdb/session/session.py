@@ -245,7 +245,9 @@ class Session:
 
     def interrupt(self, reason: SqlError | None) -> None:
         """Stop the session's current work.  A running statement ends with `reason`; None means that the client has disconnected."""
-        if self.running_id and not self.is_interrupted and (self.ending is None or isinstance(reason, TransactionTimeoutError)):
+        # The time of a transaction also runs out between its statements, while the next one waits for a busy loop.
+        is_given_up = isinstance(reason, TransactionTimeoutError) or (self.running_id and self.ending is None)
+        if is_given_up and not self.is_interrupted:
             self._note_given_up()
         self._interruption, self.is_interrupted = reason, True
         self.scope.cancel()

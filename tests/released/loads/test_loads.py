@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from tests.released.loads.__main__ import Version
 from tests.released.loads.load import CLIENT_TRANSACTION, Load
@@ -31,3 +32,11 @@ def test_commits_resume_after_the_first_wave_of_clients_that_give_up(tmp_path: P
     outcome = Version(str(ROOT), tmp_path / "tree").run(load)
     assert outcome.errors[CLIENT_TRANSACTION] > 150
     assert sum(outcome.commits[3:]) > 50, outcome
+
+
+def test_commits_resume_after_a_pause_if_transactions_time_out_between_their_statements(tmp_path: Path) -> None:
+    """The node can finish about 50 a second, but none in time while all clients run together."""
+    timeouts_s = {"statement_timeout": 0.237, "transaction_timeout": 0.705}
+    load = Load(seed=26285, slowdown=4, connections=50, statements=10, shared_rows=25_000, rest_s=1, seconds=9, slow_s=1)
+    outcome = Version(str(ROOT), tmp_path / "tree").run(replace(load, timeouts_s=timeouts_s))
+    assert sum(outcome.commits[6:]) > 100, outcome
