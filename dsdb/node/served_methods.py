@@ -22,15 +22,18 @@ from dsdb.node.node_locks import BUSY_TABLES, LOCKS_GRANTED, SESSION_LOCKS, serv
 from dsdb.node.parts import NodeParts
 from dsdb.node.sequences import SEQUENCE
 from dsdb.node.store_ports import FRAME, SNAPSHOT, SnapshotInstalled
-from dsdb.oracle.server import serve_timestamps
+from dsdb.oracle import ISSUE, IssueReply, IssueRequest, Issuer
 from dsdb.ranges import CHANGES_CALL, KV_CALL
-from dsdb.rpc import Declined
+from dsdb.rpc import Declined, Registry
 from dsdb.store.requests.read_ahead import ReadAheadServer
 from dsdb.store.shared.messages import SnapshotHeader, StoreFrame, TransportError
 from dsdb.store.store import Store
 from dsdb.txn.cleanup.after_commit import HURRY
 from dsdb.txn.locking.deadlocks import WAITS
 from dsdb.txn.notifications.sending import ANNOUNCE
+
+ISSUE_WAIT_S = 1.0
+"""How long a request for timestamps waits for the oracle to raise its high-water mark."""
 
 
 def serve_methods(parts: NodeParts) -> None:
@@ -48,7 +51,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_oneway(LOCKS_GRANTED, lambda _, targets: parts.services.locks.look_at(targets))
     registry.serve_calls(SESSION_LOCKS, partial(serve_session_locks, parts.services))
     registry.serve_calls(BUSY_TABLES, partial(serve_busy_tables, parts.services))
-    serve_timestamps(registry, parts.issuer)
+    _serve_timestamps(registry, parts.issuer)
     registry.serve_calls(SEQUENCE, parts.sequences.serve, parts.sequences.serve_nowait)
     registry.serve_downloads(FRAGMENT, parts.fragments.serve)
     registry.serve_downloads(RUN_TASK, parts.stage_tasks.serve)
@@ -95,3 +98,18 @@ async def _receive_snapshot(store: Store, header: SnapshotHeader, chunks: Any) -
     except TransportError as error:
         raise Declined(str(error)) from error
     return SnapshotInstalled()
+
+
+def _serve_timestamps(registry: Registry, issuer: Issuer) -> None:
+    """Answer ISSUE with the timestamps of this node's issuer."""
+
+    def issue_nowait(request: IssueRequest) -> IssueReply | None:
+        first = issuer.issue_nowait(request.count)
+        if first is None:
+            return None
+        return IssueReply(first, issuer.line(), () if request.known_start_ms in (None, issuer.start.oracle_ms) else issuer.starts)
+
+    async def issue(request: IssueRequest) -> IssueReply:
+        return IssueReply(await issuer.issue(request.count, timeout_s=ISSUE_WAIT_S), issuer.line(), issuer.starts)
+
+    registry.serve_calls(ISSUE, issue, issue_nowait)

@@ -1,4 +1,4 @@
-"""How nodes join a cluster, and how they exchange their directories of addresses.
+"""How nodes join a cluster, exchange their directories of addresses, and keep their leases of the catalogue.
 
     new node ── JOIN ─▶ any node ─ takes ids from the system range ─▶ cluster id, node id, store id, the directory
     any node ── MEET(its directory) ─▶ every other node, after its start and when it learns of a new one ─▶ their directories
@@ -10,7 +10,7 @@ Invariants:
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import NoReturn, Protocol
 
 import msgspec
@@ -31,6 +31,7 @@ from dsdb.rpc.server import GIVEN_UP
 from dsdb.sql.catalog.catalog_rows import read_format
 from dsdb.sql.catalog.leases import Answers, CatalogLeases
 from dsdb.sql.catalog.node_lease import LeaseRow, VersionNotice
+from dsdb.sql.catalog.released.catalog_format import NewerCatalogError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.storage import formats
@@ -388,6 +389,25 @@ async def _join_unless_too_old(peers: Peers) -> JoinReply | None:
 
 def _tried(reasons: dict[Address, str]) -> str:
     return "; ".join(f"{address}: {reason}" for address, reason in sorted(reasons.items()))
+
+
+async def keep_catalog_lease(leases: CatalogLeases, found: Callable[[], Awaitable[None]], membership: Membership) -> None:
+    """Keep the catalogue lease until cancelled, and end the node if the catalogue is too new for it.
+
+    found: creates a new cluster's catalogue.
+    """
+    told = ""
+    while True:
+        try:
+            await found()
+            await leases.run()
+        except NewerCatalogError as error:
+            membership.end(StartError(f"{error.message}."))
+            return
+        except (SqlError, PortError) as error:
+            log.log(logging.DEBUG if str(error) == told else logging.INFO, "the catalogue is not available yet: %s", error)
+            told = str(error)
+            await trio.sleep(0.2)
 
 
 async def serve_catalog_renew(leases: CatalogLeases, request: CatalogRenewRequest) -> CatalogRenewReply:
