@@ -25,7 +25,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import CURRENT
-from dsdb.session.admission import LAG_HIGH_S, LAG_UNSAFE_S
+from dsdb.session.load_control import LAG_HIGH_S, LAG_UNSAFE_S
 
 FOREGROUND: Method[ForegroundReport, None] = Method(91, "foreground", MethodKind.ONEWAY, ForegroundReport, None)
 

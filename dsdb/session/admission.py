@@ -4,13 +4,8 @@
                     └▶ queue ─▶ clients are patient: oldest first, for as long as it takes
                              └▶ many clients give up: newest first, and the others get 53000 shortly before they would give up
 
-Each sweep of the sessions counts the slots anew, without the transactions that are idle or wait.  It also adapts their number.
-A queue puts the whole wait of a transaction into its first statement, which fails clients that limit the time of each statement.
-So the number depends on what clients have shown:
-
-    nobody gives up               as many as want to run, unless an event loop lags so much that leases are in danger
-    they give up on statements    as many as keep the running statements short
-    they give up on transactions  as few as keep the node busy, so that the running transactions are short
+Each sweep of the sessions counts the slots anew, without the transactions that are idle or wait, and lets `load_control` choose their
+number.
 
 Invariants:
 - While no client gives up and no lease is in danger, a transaction waits only for the few sweeps in which the slots multiply.
@@ -19,82 +14,50 @@ Invariants:
 - A transaction is refused only if clients of its tenant have given up, and many clients have done so for at least a second.
 - BEGIN neither waits nor fails.  A client that ignored its error would commit the following statements one by one.
 
-Not here: what a session uses (`session`), and the reports of leaseholders (`dsdb.node.foreground`).
+Not here: the evidence of an overload (`overload`), what a session uses (`session`), and the reports of leaseholders
+(`dsdb.node.foreground`).
 """
 
-import enum
 import math
 import re
 import sys
-from collections import Counter, OrderedDict, deque
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Mapping
 from itertools import islice
-from typing import ClassVar, NamedTuple
+from typing import ClassVar
 
 import trio
 
 from dsdb.env.pending import Pending
+from dsdb.session.load_control import AGE_PART, SLOTS, SLOTS_MIN, Load, Running, Usage, next_slots
+from dsdb.session.overload import CONFIRMED_S, PATIENCE_S_MAX, PROBE_EVERY, STALLED_S, Overload, Tenant
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.session.state.session_state import SessionState, TransactionSlots
 from dsdb.timeline import Purpose
 
-# The number of slots.
-SLOTS, SLOTS_LAGGING, SLOTS_MIN = 32, 16, 4
-"""Slots at the start; the fewest to which lag reduces them; the fewest while clients give up."""
 RESERVED_SLOTS = 8
 """Further slots for administrators.  They are limited, because applications connect as superusers too."""
-FALL, RISE, DECAY = 0.93, 1.02, 0.998
-"""Factors of the number of slots at each sweep.  Unused slots decay slowly, so that the next burst finds them."""
-LAG_SAFE_S, LAG_UNSAFE_S = 0.5, 0.75
-"""Lags of an event loop below which the slots may grow, and above which they must fall.  A store's support lasts for the second."""
-RISE_MAX = 4.0
-"""The factor while nobody gives up, as far as the lag stays safe."""
-RISE_FAR_BELOW, FAR_BELOW = 1.1, 4
-"""The factor while clients give up on statements, but the running ones are so many times younger than they need to be."""
-LAG_HIGH_S = 0.02
-"""Average lag above which the slots become fewer while clients give up on transactions."""
-LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
-"""On a busy node, a lower lag has the same effect while the median age of the transactions is above this."""
 LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
-"""Weight and limit of one sample in that average, so that a single stall changes nothing."""
+"""Weight and limit of one sample in the average lag, so that a single stall changes nothing."""
 
 # The transactions that take a slot.
-STALLED_S, STALLED_LAGS = 0.1, 10
-"""A statement is long, or blocked by a lock or a failed range, once it has run for this time plus so many lags."""
+STALLED_LAGS = 10
+"""A statement is long, or blocked by a lock or a failed range, once it has run for STALLED_S plus so many lags."""
 COUNTED_S = 2.0
 """A transaction counts for so long at most, or for the clients' patience in an overload."""
 CONVOY_S = 30.0
 """Waits for locks and ranges are a convoy, and not a blockage, if all would end within this time at the present rate."""
 
 # The queue in an overload.
-AGE_PART, STALE_PART, REFUSAL_PART = 0.25, 0.6, 0.75
-"""Parts of the clients' patience: the target for the median age of admitted work, and the waits after which a transaction comes last,
-and is refused.  Earlier refusals bring more retries.  After later ones clients time out and reconnect, which costs far more."""
+STALE_PART, REFUSAL_PART = 0.6, 0.75
+"""Parts of the clients' patience: the waits after which a transaction comes last, and is refused.  Earlier refusals bring more retries.
+After later ones clients time out and reconnect, which costs far more."""
 REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
 REFUSALS_MAX = 64
 """At one sweep."""
 RETRY_S, RETRIES_PASSED = 0.2, 64
 """A session that returns so soon after a wait in vain has not backed off.  Others may pass so many such retries."""
-
-# The evidence of an overload.
-PROBE_EVERY = 32
-"""One of so many transactions is never refused.  It shows whether clients still give up, and is admitted if its own does not."""
-GIVEN_UP_MIN, GIVEN_UP_PART = 8, 0.2
-"""An overload needs so many clients that give up within their patience, and this part of all that wait or run, or were just admitted."""
-CONFIRMED_S = 1.0
-"""Refusals begin if that happens again after this time.  A program that is killed gives up only once."""
-OVERLOAD_S_MIN = 3.0
-"""An overload ends after so long without that evidence, or after twice the clients' patience."""
-PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
-"""Bounds of the estimated patience: from above, and from below as a part of its peak."""
-EARLY_AGE_PART, RUNNING_KEPT = 0.5, 3 * GIVEN_UP_MIN
-"""A client gives up *early* if its statement has less than this part of the transaction's age.  Clients limit whole transactions if
-GIVEN_UP_MIN of the last so many have done that."""
-KILL_S = 0.25
-"""The clients of a killed program leave within this time and two iterations of the loop.  Those with a limit leave one after another."""
-TRANSACTIONS_LIMITED_S = 30.0
-"""That evidence expires after this time.  After the first wave the queue cannot renew it, because clients of both kinds give up there."""
 
 TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
@@ -117,39 +80,8 @@ class OverloadedError(SqlError):
     sqlstate = "53000"
 
 
-class Usage(enum.Enum):
-    """What an admitted transaction does, unless it is idle, sleeps, or waits for its client."""
-
-    SHORT = enum.auto()
-    """It runs short statements, and always has a slot."""
-    LONG = enum.auto()
-    """It runs a long one, and has a slot only in an overload."""
-    WAIT = enum.auto()
-    """It waits for a lock or a range, and has a slot only in an overload with a convoy, which further transactions would lengthen."""
-
-
-class Running(NamedTuple):
-    """An admitted transaction at a sweep.  Its ages lack the wait for admission."""
-
-    usage: Usage
-    transaction_s: float
-    statement_s: float
-
-
-class Tenant(NamedTuple):
-    """The sessions that share one queue."""
-
-    database: str
-    role: str
-    application: str
-
-
 def _tenant_of(session: SessionState) -> Tenant:
     return Tenant(session.database, session.login_user, session.settings["application_name"])
-
-
-def _median(ages_s: list[float]) -> float:
-    return sorted(ages_s)[len(ages_s) // 2] if ages_s else 0.0
 
 
 class _Waiter(Pending[bool], kw_only=True):
@@ -163,84 +95,6 @@ class _Waiter(Pending[bool], kw_only=True):
     is_retry: bool
     is_new: bool
     """Its client has just connected, and may have waited for an unknown time before the node accepted it."""
-
-
-class Overload:
-    """Tells an overload from a long queue, by the clients that give up: they disconnect, cancel, or reach a timeout."""
-
-    def __init__(self) -> None:
-        self.patience_s = 0.0
-        """How long clients wait; 0 without an overload."""
-        self.is_confirmed = False
-        self._patience_max_s = 0.0
-        self.impatient: dict[Tenant, float] = {}
-        """The tenants of which a part of the clients have given up in this overload, and when they last did."""
-        self._by_tenant = Counter[Tenant]()
-        """The clients that have given up since the last evidence."""
-        self._began = self._seen_at = self._noted_at = -math.inf
-        self._count = self._waited_s = 0.0
-        """Fading sums of the clients that have given up, and of their waits."""
-        self.limits_transactions_until = -math.inf
-        """Until then clients are taken to limit the time of whole transactions, and not only that of each statement."""
-        self._running = deque[tuple[float, float]](maxlen=RUNNING_KEPT)
-        """The last clients that have given up on admitted transactions: when, and the transaction's age; infinite unless that was early."""
-        self._early_s = 0.0
-        """The mean of these ages at the last evidence."""
-        self._lasts_from = -math.inf
-        """From then on this series of evidence is too long to come from a program that was killed."""
-        self._short_waits = 0
-        """Consecutive clients that have given up in the queue after much less time than that."""
-
-    def note_running(self, now: float, *, transaction_s: float, statement_s: float, lag_s: float) -> None:
-        """Count a client that gives up on an admitted transaction, with the ages of that and of its statement, and the loop's lag."""
-        self._running.append((now, transaction_s if statement_s < EARLY_AGE_PART * transaction_s else math.inf))
-        early = [age_s for at, age_s in self._running if age_s < math.inf and now - at < OVERLOAD_S_MIN]
-        if len(early) < GIVEN_UP_MIN:
-            return
-        if now > self.limits_transactions_until + OVERLOAD_S_MIN:
-            self._lasts_from = now + KILL_S + 2 * lag_s
-        # A program that is killed gives up only once, so the first evidence delays others for no longer than a statement takes.
-        lasts_s = TRANSACTIONS_LIMITED_S if self.patience_s and now >= self._lasts_from else STALLED_S + 2 * lag_s
-        self.limits_transactions_until, self._early_s = max(self.limits_transactions_until, now + lasts_s), sum(early) / len(early)
-
-    def note_queued(self, now: float, waited_s: float) -> None:
-        """Count a client that gives up in the queue."""
-        self._short_waits = self._short_waits + 1 if waited_s < EARLY_AGE_PART * self._early_s else 0
-        if self._short_waits >= GIVEN_UP_MIN:
-            # Clients that limit transactions would wait as long here.  So a pause of the node had failed their statements.
-            self.limits_transactions_until, self._early_s = -math.inf, 0.0
-        elif self.patience_s and 0 < PATIENCE_KEPT * self._early_s <= waited_s and 0 <= now - self._lasts_from < CONFIRMED_S:
-            # The first wave goes on in the queue, so no program was killed.
-            self.limits_transactions_until = max(self.limits_transactions_until, now + TRANSACTIONS_LIMITED_S)
-
-    def note(self, now: float, tenant: Tenant, waited_s: float, *, weight: int, clients: int, queued: int) -> None:
-        """Count a client that gives up.  weight: for how many it stands; clients: all that wait or run; queued: its tenant's."""
-        if self.patience_s:
-            self._by_tenant[tenant] += weight
-            if self._by_tenant[tenant] >= GIVEN_UP_PART / 2 * queued:
-                self.impatient[tenant] = now
-        if now < self._began + CONFIRMED_S:
-            return
-        kept, self._noted_at = math.exp((self._noted_at - now) / max(waited_s, CONFIRMED_S)), now
-        self._count, self._waited_s = kept * self._count + weight, kept * self._waited_s + weight * waited_s
-        if self._count >= max(GIVEN_UP_MIN, GIVEN_UP_PART * clients):
-            self.is_confirmed, self._seen_at = self.patience_s > 0, now
-            self._began = self._began if self.is_confirmed else now
-            # It falls only a little, because a client that retries after a refusal may have only the rest of its time.
-            self.patience_s = max(PATIENCE_KEPT * self._patience_max_s, min(self._waited_s / self._count, PATIENCE_S_MAX), STALLED_S)
-            self._patience_max_s = max(self._patience_max_s, self.patience_s)
-            self._by_tenant.clear()
-            self._count = self._waited_s = 0.0
-            self.impatient = {each: at for each, at in self.impatient.items() if now - at < PROBE_EVERY * self.patience_s}
-
-    def prolong(self, now: float) -> None:
-        """Count a client that gives up before its log-in.  That neither begins nor confirms an overload."""
-        self._seen_at = now
-
-    def review(self, now: float) -> None:
-        """End the overload if clients no longer give up."""
-        if now > self._seen_at + max(OVERLOAD_S_MIN, 2 * self.patience_s):
-            self.patience_s, self._patience_max_s, self.is_confirmed, self.impatient = 0.0, 0.0, False, {}
 
 
 class Admission(TransactionSlots):
@@ -430,32 +284,40 @@ class Admission(TransactionSlots):
 
         waited_s: the time that the client has limited, as far as it is known.  statement_s: that since its last statement began.
         """
-        waiter, overload = self.waiting.get(session), self._overload
-        if waiter is not None:
-            # The client may have been idle since its BEGIN, or have waited for its log-in before that.
-            self.abandoned, queued_s = self.abandoned + 1, trio.current_time() - waiter.requested_at
-            waited_s = min(max(waited_s, queued_s), queued_s + CONFIRMED_S)
         self.note_failure(session)
-        is_crowded = self.waiting or overload.patience_s or len(self._contenders) >= SLOTS
+        now, overload = trio.current_time(), self._overload
+        was_limited = now < overload.limits_transactions_until
+        if (waiter := self.waiting.get(session)) is not None:
+            self.abandoned += 1
+            # The client may have been idle since its BEGIN, or have waited for its log-in before that.
+            queued_s = now - waiter.requested_at
+            waited_s = min(max(waited_s, queued_s), queued_s + CONFIRMED_S)
+            self._count_given_up(now, _tenant_of(session), waited_s, is_probe=waiter.is_probe)
+            if not waiter.is_new:
+                overload.note_queued(now, waited_s)
+        elif waited_s >= REFUSAL_S_MIN and self._was_in_crowd(session, statement_s):
+            self._count_given_up(now, _tenant_of(session), waited_s, is_probe=False)
+            # The statement may have waited in its socket for a whole iteration of the loop.
+            statement_s = max(statement_s, now - self.swept_at, self._last_lag_s)
+            overload.note_running(now, transaction_s=waited_s, statement_s=statement_s, lag_s=self._last_lag_s)
+        if not was_limited and now < overload.limits_transactions_until and self.limit > SLOTS and not self._fixed_limit:
+            self.limit, self._crowd_leaves_at = SLOTS, now + min(waited_s, COUNTED_S)
+
+    def _was_in_crowd(self, session: SessionState, statement_s: float) -> bool:
+        """Tell whether an admitted transaction has competed with many others."""
+        is_crowded = self.waiting or self._overload.patience_s or len(self._contenders) >= SLOTS
         # A lagging loop sweeps between a client's last short statement and the end of its session, and finds it idle.
         has_competed = session in self._contenders or session in self.slots or statement_s < self.stalled_s
-        if waiter is not None or (is_crowded and has_competed and waited_s >= REFUSAL_S_MIN):
-            tenant = _tenant_of(session)
-            weight = PROBE_EVERY if waiter is not None and waiter.is_probe and overload.is_confirmed and tenant in overload.impatient else 1
-            clients, queued = len(self.waiting) + len(self._contenders), len(self._queues.get(tenant, ()))
-            if self.waiting and not overload.patience_s:
-                # Nothing commits until the order changes, and that causes no errors.  So it needs less evidence than refusals do.
-                clients = min(clients, round(sum(self._rates.values())))
-            overload.note(now := trio.current_time(), tenant, waited_s, weight=weight, clients=clients, queued=queued)
-            was_limited = now < overload.limits_transactions_until
-            if waiter is None:
-                # The statement may have waited in its socket for a whole iteration of the loop.
-                statement_s = max(statement_s, now - self.swept_at, self._last_lag_s)
-                overload.note_running(now, transaction_s=waited_s, statement_s=statement_s, lag_s=self._last_lag_s)
-            elif not waiter.is_new:
-                overload.note_queued(now, waited_s)
-            if not was_limited and now < overload.limits_transactions_until and self.limit > SLOTS and not self._fixed_limit:
-                self.limit, self._crowd_leaves_at = SLOTS, now + min(waited_s, COUNTED_S)
+        return bool(is_crowded and has_competed)
+
+    def _count_given_up(self, now: float, tenant: Tenant, waited_s: float, *, is_probe: bool) -> None:
+        overload = self._overload
+        stands_for_refused = is_probe and overload.is_confirmed and tenant in overload.impatient
+        clients, queued = len(self.waiting) + len(self._contenders), len(self._queues.get(tenant, ()))
+        if self.waiting and not overload.patience_s:
+            # Nothing commits until the order changes, and that causes no errors.  So it needs less evidence than refusals do.
+            clients = min(clients, round(sum(self._rates.values())))
+        overload.note(now, tenant, waited_s, weight=PROBE_EVERY if stands_for_refused else 1, clients=clients, queued=queued)
 
     @property
     def is_calm(self) -> bool:
@@ -496,37 +358,19 @@ class Admission(TransactionSlots):
         self.stalled_s = STALLED_S + STALLED_LAGS * average_lag_s
         if self._fixed_limit:
             return
-        if self.swept_at < self._overload.limits_transactions_until:
-            self._keep_transactions_short(average_lag_s, _median([each.transaction_s for each in running]))
-        elif lasting_lag_s > LAG_UNSAFE_S:
-            self.limit = max(min(self.limit, len(running)) * LAG_UNSAFE_S / lasting_lag_s, min(self.limit, SLOTS_LAGGING))
-        elif self._overload.patience_s:
-            age_s = max(_median([each.statement_s for each in running]), lasting_lag_s)
-            self._keep_short(age_s, RISE if self._is_too_old(FAR_BELOW * age_s) else RISE_FAR_BELOW)
-        else:
-            self._keep_short(0.0, min(max(LAG_SAFE_S / max(lag_s, remote_lag_s, LAG_BUSY_S), 1.0), RISE_MAX))
-
-    def _keep_transactions_short(self, lag_s: float, age_s: float) -> None:
-        has_crowd = self.swept_at < self._crowd_leaves_at
-        is_lagging = lag_s > (LAG_BUSY_S if self.is_busy and age_s > AGE_HIGH_S else LAG_HIGH_S)
-        if is_lagging and self.limit >= SLOTS_LAGGING and (has_crowd or not self._is_too_old(age_s)):
-            self.limit = max(self.limit * FALL, SLOTS_LAGGING)
-        elif not has_crowd:
-            self._keep_short(age_s, RISE)
-
-    def _is_too_old(self, age_s: float) -> bool:
-        return age_s > AGE_PART * self._overload.patience_s > 0
-
-    def _keep_short(self, age_s: float, rise: float) -> None:
-        """Reduce the slots if the running work is too old for its clients, and else follow the demand."""
-        if self._is_too_old(age_s):
-            self.limit = max(min(self.limit, len(self.slots)) * FALL, SLOTS_MIN)
-        elif self.waiting and len(self.slots) + len(self.waiting) > self.limit:
-            self.limit *= rise
-        elif self.limit < SLOTS:
-            self.limit = min(self.limit * rise, SLOTS)
-        elif len(self.slots) < self.limit / 2:
-            self.limit = max(self.limit * DECAY, SLOTS)
+        load = Load(
+            slots=self.limit,
+            running=running,
+            waiting=len(self.waiting),
+            patience_s=self._overload.patience_s,
+            limits_transactions=self.swept_at < self._overload.limits_transactions_until,
+            has_crowd=self.swept_at < self._crowd_leaves_at,
+            is_busy=self.is_busy,
+            last_lag_s=max(lag_s, remote_lag_s),
+            lasting_lag_s=lasting_lag_s,
+            average_lag_s=average_lag_s,
+        )
+        self.limit = next_slots(load)
 
     def _refuse(self, requested_by: float) -> None:
         due = (

@@ -23,7 +23,8 @@ import trio
 from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.errors import ProtocolError
 from dsdb.scheduler import FREE_SLICES, Work, begin_work
-from dsdb.session.admission import SLOTS_LAGGING, Admission, Running, Usage
+from dsdb.session.admission import Admission
+from dsdb.session.load_control import SLOTS_LAGGING, Running, Usage
 from dsdb.session.backlog import Backlog
 from dsdb.session.limits import SessionLimits
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements

@@ -2,6 +2,7 @@
 
 import gc
 import math
+import sys
 import weakref
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -10,8 +11,8 @@ from contextlib import aclosing, asynccontextmanager, nullcontext
 import pytest
 import trio
 
-from dsdb.session import admission
-from dsdb.session.admission import Overload, Tenant
+from dsdb.session import admission, load_control, overload
+from dsdb.session.overload import Overload, Tenant
 from dsdb.session.console import ConsoleRequest, ConsoleText
 from dsdb.session.web_client import WebClient
 from dsdb.sql.errors import QueryCanceledError, SqlError
@@ -125,8 +126,9 @@ def play(body: Callable[[Scene], Awaitable[None]], *, has_lag: bool = True) -> N
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(effects._FUNCTIONS, "pg_notify", work)
         for name, value in {"SLOTS": 8, "SLOTS_LAGGING": 4, "SLOTS_MIN": 2, "RESERVED_SLOTS": 2, "PROBE_EVERY": 8}.items():
-            patch.setattr(admission, name, value)
-        patch.setattr("dsdb.session.session.SLOTS_LAGGING", 4)
+            for module in (admission, load_control, overload, sys.modules["dsdb.session.session"]):
+                if hasattr(module, name):
+                    patch.setattr(module, name, value)
         simulate(main)
 
 
@@ -201,7 +203,7 @@ def test_the_slots_stay_few_for_a_while_after_clients_gave_up_on_transactions(mo
             await trio.sleep(8)
             assert not scene.admission.waiting
 
-    monkeypatch.setattr(admission, "TRANSACTIONS_LIMITED_S", 8)
+    monkeypatch.setattr(overload, "TRANSACTIONS_LIMITED_S", 8)
     play(body, has_lag=False)
 
 
@@ -320,7 +322,7 @@ def test_without_the_evidence_of_clients_that_give_up_little_commits(monkeypatch
             await count_anew(4, outcomes)
         assert outcomes["ok"] < 0.7 * CAPACITY * 4
 
-    monkeypatch.setattr(admission, "GIVEN_UP_MIN", math.inf)
+    monkeypatch.setattr(overload, "GIVEN_UP_MIN", math.inf)
     play(body)
 
 
@@ -374,7 +376,7 @@ def test_idle_and_waiting_transactions_block_nobody_even_if_their_clients_give_u
         assert list(outcomes) == ["57014"]
 
     for name in ("RISE", "RISE_MAX", "RISE_FAR_BELOW"):
-        monkeypatch.setattr(admission, name, 1)
+        monkeypatch.setattr(load_control, name, 1)
     play(body)
 
 
@@ -390,7 +392,7 @@ def test_a_lagging_leaseholder_slows_only_the_gateways_that_wait_for_it(monkeypa
         monkeypatch.setattr("dsdb.node.foreground.sleep_until", lambda due: trio.sleep_until(due + 0.05))
         assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE") > admission.SLOTS, "this lag endangers no lease"
         monkeypatch.setattr("dsdb.node.foreground.sleep_until", lambda due: trio.sleep_until(due + 0.8))
-        assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE", 5) < admission.SLOTS_LAGGING + 1
+        assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE", 5) < load_control.SLOTS_LAGGING + 1
         assert await limit_with("SELECT pg_sleep(0.1)") >= admission.SLOTS
 
     play(body)
@@ -451,11 +453,11 @@ def test_a_query_keeps_its_slot_while_its_result_streams() -> None:
     ],
 )
 def test_refusals_need_many_clients_that_keep_giving_up(times: list[float], is_confirmed: bool) -> None:
-    overload = Overload()
+    evidence = Overload()
     for now in times:
-        overload.review(now)
-        overload.note(now, Tenant("shop", "ann", ""), 2.0, weight=1, clients=900, queued=900)
-    assert overload.is_confirmed == is_confirmed
+        evidence.review(now)
+        evidence.note(now, Tenant("shop", "ann", ""), 2.0, weight=1, clients=900, queued=900)
+    assert evidence.is_confirmed == is_confirmed
 
 
 def test_a_client_that_leaves_the_queue_is_counted_and_its_session_needs_no_garbage_collector() -> None:

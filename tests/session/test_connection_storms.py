@@ -27,7 +27,8 @@ from dsdb.rpc import Registry, RpcServer
 from dsdb.rpc.frames import RPC_MAGIC, FrameKind, FrameReader, encode_frame
 from dsdb.session import SessionServer
 from dsdb.session.accept import serve_client
-from dsdb.session.admission import Admission, Tenant
+from dsdb.session.admission import Admission
+from dsdb.session.overload import Tenant
 from dsdb.session.server import RESERVED_SESSIONS
 from dsdb.tls.authority import Authority, Validity
 from dsdb.tls.channel import TlsChannel

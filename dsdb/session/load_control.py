@@ -1,0 +1,155 @@
+"""Chooses how many transactions a gateway runs at a time: a pure function from the measurements of one sweep to a number of slots.
+
+A queue puts the whole wait of a transaction into its first statement, which fails clients that limit the time of each statement.
+So the number depends on what the clients have shown.  The first state that applies counts:
+
+    SLOW_TRANSACTIONS   they give up on transactions           as few slots as keep the node busy, so that transactions are short
+    LAGGING             a loop lags so that leases may lapse   fewer, in proportion to the lag
+    SLOW_STATEMENTS     they give up on statements             as many as keep the running statements short
+    OPEN                nobody gives up                        as many as want to run
+
+Not here: measuring, and the queue (`admission`); what the clients have shown (`overload`); the share of long work (`dsdb.scheduler`).
+"""
+
+import enum
+from collections.abc import Sequence
+from typing import NamedTuple, assert_never
+
+SLOTS, SLOTS_LAGGING, SLOTS_MIN = 32, 16, 4
+"""Slots at the start; the fewest to which lag reduces them; the fewest while clients give up."""
+FALL, RISE, DECAY = 0.93, 1.02, 0.998
+"""Factors of the number of slots at each sweep.  Unused slots decay slowly, so that the next burst finds them."""
+AGE_PART = 0.25
+"""The target for the median age of admitted work, as a part of the clients' patience."""
+LAG_SAFE_S, LAG_UNSAFE_S = 0.5, 0.75
+"""Lags of an event loop below which the slots may grow, and above which they must fall.  A store's support lasts for the second."""
+RISE_MAX = 4.0
+"""The factor while nobody gives up, as far as the lag stays safe."""
+RISE_FAR_BELOW, FAR_BELOW = 1.1, 4
+"""The factor while clients give up on statements, but the running ones are so many times younger than they need to be."""
+LAG_HIGH_S = 0.02
+"""Average lag above which the slots become fewer while clients give up on transactions."""
+LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
+"""On a busy node, a lower lag has the same effect while the median age of the transactions is above this."""
+
+
+class Usage(enum.Enum):
+    """What an admitted transaction does, unless it is idle, sleeps, or waits for its client."""
+
+    SHORT = enum.auto()
+    """It runs short statements, and always has a slot."""
+    LONG = enum.auto()
+    """It runs a long one, and has a slot only in an overload."""
+    WAIT = enum.auto()
+    """It waits for a lock or a range, and has a slot only in an overload with a convoy, which further transactions would lengthen."""
+
+
+class Running(NamedTuple):
+    """An admitted transaction at a sweep.  Its ages lack the wait for admission."""
+
+    usage: Usage
+    transaction_s: float
+    statement_s: float
+
+
+class Load(NamedTuple):
+    """The measurements of one sweep.  Each lag is the higher of this node's and that of the nodes for which it waits."""
+
+    slots: float
+    """Their number so far."""
+    running: Sequence[Running] = ()
+    """The transactions that have slots."""
+    waiting: int = 0
+    """The length of the queue."""
+    patience_s: float = 0.0
+    """How long clients wait before they give up; 0 without an overload."""
+    limits_transactions: bool = False
+    """Clients give up on whole transactions, although their statements are quick."""
+    has_crowd: bool = False
+    """Transactions still run that began before the slots were cut.  Their ages do not tell how many slots are right."""
+    is_busy: bool = False
+    """Short statements fill the node."""
+    last_lag_s: float = 0.0
+    lasting_lag_s: float = 0.0
+    """The lag that both of the last two sweeps have had, so that a single stall does not count."""
+    average_lag_s: float = 0.0
+
+
+class LoadState(enum.Enum):
+    """What limits the slots."""
+
+    SLOW_TRANSACTIONS = enum.auto()
+    LAGGING = enum.auto()
+    SLOW_STATEMENTS = enum.auto()
+    OPEN = enum.auto()
+
+
+def state_of(load: Load) -> LoadState:
+    """Return the first state that applies."""
+    if load.limits_transactions:
+        return LoadState.SLOW_TRANSACTIONS
+    if load.lasting_lag_s > LAG_UNSAFE_S:
+        return LoadState.LAGGING
+    return LoadState.SLOW_STATEMENTS if load.patience_s else LoadState.OPEN
+
+
+def next_slots(load: Load) -> float:
+    """Return the number of slots until the next sweep."""
+    match state := state_of(load):
+        case LoadState.SLOW_TRANSACTIONS:
+            return _keep_transactions_short(load)
+        case LoadState.LAGGING:
+            return _reduce_lag(load)
+        case LoadState.SLOW_STATEMENTS:
+            return _keep_statements_short(load)
+        case LoadState.OPEN:
+            safe_rise = LAG_SAFE_S / max(load.last_lag_s, LAG_BUSY_S)
+            return _follow_demand(load, min(max(safe_rise, 1.0), RISE_MAX))
+        case _:
+            assert_never(state)
+
+
+def _keep_transactions_short(load: Load) -> float:
+    age_s = _median([each.transaction_s for each in load.running])
+    is_too_old = _is_too_old(load, age_s) and not load.has_crowd
+    lag_high_s = LAG_BUSY_S if load.is_busy and age_s > AGE_HIGH_S else LAG_HIGH_S
+    if is_too_old:
+        return _fewer(load)
+    if load.average_lag_s > lag_high_s and load.slots >= SLOTS_LAGGING:
+        return max(load.slots * FALL, SLOTS_LAGGING)
+    return load.slots if load.has_crowd else _follow_demand(load, RISE)
+
+
+def _reduce_lag(load: Load) -> float:
+    used = min(load.slots, len(load.running))
+    return max(used * LAG_UNSAFE_S / load.lasting_lag_s, min(load.slots, SLOTS_LAGGING))
+
+
+def _keep_statements_short(load: Load) -> float:
+    age_s = max(_median([each.statement_s for each in load.running]), load.lasting_lag_s)
+    if _is_too_old(load, age_s):
+        return _fewer(load)
+    return _follow_demand(load, RISE if _is_too_old(load, FAR_BELOW * age_s) else RISE_FAR_BELOW)
+
+
+def _follow_demand(load: Load, rise: float) -> float:
+    """Add slots while transactions wait, and otherwise return slowly to the number at the start."""
+    if load.waiting and len(load.running) + load.waiting > load.slots:
+        return load.slots * rise
+    if load.slots < SLOTS:
+        return min(load.slots * rise, SLOTS)
+    if len(load.running) < load.slots / 2:
+        return max(load.slots * DECAY, SLOTS)
+    return load.slots
+
+
+def _fewer(load: Load) -> float:
+    return max(min(load.slots, len(load.running)) * FALL, SLOTS_MIN)
+
+
+def _is_too_old(load: Load, age_s: float) -> bool:
+    return age_s > AGE_PART * load.patience_s > 0
+
+
+def _median(ages_s: list[float]) -> float:
+    return sorted(ages_s)[len(ages_s) // 2] if ages_s else 0.0
