@@ -51,6 +51,18 @@ FIRST = (
 )
 """These tests run first, so that no worker ends long after the others."""
 
+WITH_BARE_ASSERTS = (
+    *("cluster.node_probes", "deployment.image_files", "differential.answers", "driver.manual_examples", "env.polled_connection"),
+    *("jobs.analyzed_table", "jobs.changefeed_receivers", "jobs.expiring_rows", "jobs.stored_tables", "migrate.moves"),
+    *("node.small_clusters", "node.threaded_cluster", "publishing.scene", "rpc.echo_service", "session.direct_scene"),
+    *("session.native_client", "sql.execute.index_check", "sql.plan.query_outcomes", "sql.statements.two_sessions"),
+    *("storage.columnar.twin_merges", "storage.columnar.version_model", "store.maintenance.damaged_replicas"),
+    *("store.range_changes.merge_steps", "store.requests.twin_tables", "store.transactions.block_requests"),
+    *("store.transactions.flush_requests", "txn.bank", "txn.changed_blocks", "txn.filtered_tables", "txn.three_ranges"),
+)
+"""Modules that tests share, whose failed assertions pytest shall explain as it does those of a test."""
+pytest.register_assert_rewrite(*[f"tests.{name}" for name in WITH_BARE_ASSERTS])
+
 
 class _Failures(logging.Handler):
     """Collects errors of background tasks.  The node continues after them, so that a test would not notice."""

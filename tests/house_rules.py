@@ -450,6 +450,15 @@ def imports_are_spelled_in_full(tree: Tree) -> Iterator[Fault]:
                 yield source.fault(node, f"the product imports {module}", "move what it needs into dsdb/")
 
 
+def no_file_imports_a_test(tree: Tree) -> Iterator[Fault]:
+    """Nothing imports a `test_` file, so that each can be changed or deleted without a look at the others."""
+    for source in tree.sources:
+        for node, module, _ in source.imports:
+            names = [alias.name for alias in node.names] if isinstance(node, ast.ImportFrom) else []
+            if tests := [name for name in (*module.split("."), *names) if name.startswith("test_")]:
+                yield source.fault(node, f"import of {tests[0]}", "move what is shared into a module that is named for what it holds")
+
+
 IMPORT_NAMES = {"google_re2": "re2", "opentelemetry_sdk": "opentelemetry", "pyicu_wheels": "icu"}
 """Libraries whose import name differs from their package name."""
 
@@ -972,6 +981,7 @@ RULES: tuple[Rule, ...] = (
     sibling_folders_have_no_circle,
     deferred_names_are_only_called,
     imports_are_spelled_in_full,
+    no_file_imports_a_test,
     libraries_are_declared,
     only_the_binder_reads_parse_trees,
     facts_are_declared,

@@ -6,7 +6,6 @@ from contextlib import closing
 
 import pytest
 from faulty_schemas import SCHEMA
-from test_restored_definitions import SHOWN, entered, rows, state
 
 import dsdb
 from dsdb.backup import index_copies
@@ -20,6 +19,7 @@ from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import DiskFullError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.ports.transactions import AmbiguousCommitError
+from tests.backup.databases import SHOWN, entered, rows, state
 
 
 @pytest.fixture(scope="module")

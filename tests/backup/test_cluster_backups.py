@@ -1,8 +1,6 @@
 """BACKUP CLUSTER: all databases, roles and settings of one moment come back together, or nothing does.  LATEST IN finds the newest."""
 
-import base64
 import json
-import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -18,6 +16,8 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.driver.connection import Connection
 from dsdb.jobs.runner import JobRunner
 from dsdb.sql.errors import InvalidParameterError
+from tests.backup.backup_files import key_option
+from tests.backup.databases import now, rows, run_in
 
 LONG_NAME = "a" * 63
 SETUP = """
@@ -43,19 +43,6 @@ FACTS = (
 )
 
 
-def rows(connection: Connection, text: str, database: str | None = None) -> list[tuple[Any, ...]]:
-    if database is None:
-        return connection.execute(text).fetchall()
-    with connection.clone(database) as other:
-        return other.execute(text).fetchall()
-
-
-def run_in(connection: Connection, database: str, text: str) -> None:
-    with connection.clone(database) as other:
-        other.autocommit = True
-        other.execute(text)
-
-
 def facts(connection: Connection) -> list[list[str]]:
     """Return what a cluster says about its roles, databases and settings."""
     return [sorted(map(str, rows(connection, text))) for text in FACTS]
@@ -65,16 +52,6 @@ def passwords(connection: Connection, place: Path) -> dict[str, str | None]:
     """Return the verifiers by role, which only a backup shows."""
     connection.execute(f"BACKUP CLUSTER INTO '{place}'")
     return {role["name"]: role["password"] for role in json.loads((place / "backup.json").read_text())["cluster"]["roles"]}
-
-
-def now(connection: Connection) -> int:
-    return int(rows(connection, "SELECT system_timestamp()")[0][0])
-
-
-def key_option(directory: Path) -> str:
-    (directory / "key").write_bytes(base64.b64encode(os.urandom(32)))
-    (directory / "key").chmod(0o600)
-    return f"WITH (key_file = '{directory}/key')"
 
 
 @pytest.fixture

@@ -9,7 +9,8 @@ import pytest
 import dsdb
 from dsdb.cli.processes import NodeProcess
 from dsdb.driver.connection import Connection
-from tests.backup.test_cluster_backups import key_option, now, rows, run_in
+from tests.backup.backup_files import key_option
+from tests.backup.databases import now, rows, run_in
 from tests.cluster.cut_cluster import wait_until
 
 SETTINGS = "SELECT * FROM system.range_settings"

@@ -16,7 +16,7 @@ from dsdb.files import object_stores
 from dsdb.files.folders import Folder
 from dsdb.jobs import backup_schedules
 from tests.files.object_store import ObjectStore
-from tests.jobs.test_changefeeds import wait_for
+from tests.jobs.changefeed_receivers import wait_for
 
 PATIENCE_S = 60
 

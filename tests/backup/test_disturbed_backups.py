@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 import trio
-from test_faulty_backups import change_manifest
 
 from dsdb.backup import index_copies
 from dsdb.backup.cluster.duties import DutiesRestore
@@ -20,6 +19,7 @@ from dsdb.node.cluster import cluster_view
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.txn import KvTransaction
+from tests.backup.backup_files import change_manifest
 from tests.node.hosts import Host, Hosts, simulate
 from tests.sim.advisory_sessions import LockSession, open_session
 

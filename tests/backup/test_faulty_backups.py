@@ -4,10 +4,9 @@ import errno
 import fcntl
 import hashlib
 import io
-import json
 import re
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +14,6 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from pyarrow.parquet import encryption
-from test_cluster_backups import key_option
-from test_restored_definitions import entered, rows
 
 import dsdb
 from dsdb.backup import directory_lock, incremental, service, table_files, writing
@@ -24,8 +21,8 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import write_manifest
 from dsdb.driver.connection import Connection
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectInUseError
-
-Change = Callable[[dict[str, Any]], object]
+from tests.backup.backup_files import Change, change_manifest, key_option
+from tests.backup.databases import entered, rows
 
 
 @pytest.fixture(scope="module")
@@ -33,13 +30,6 @@ def node() -> Iterator[Connection]:
     with dsdb.connect(autocommit=True) as opened:
         opened.execute("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 10), (2, 20)")
         yield opened
-
-
-def change_manifest(place: Path, change: Change, name: str = "backup.json") -> None:
-    """Change a manifest, and leave it without a checksum."""
-    saved = json.loads((place / name).read_text())
-    change(saved)
-    (place / name).write_text(json.dumps(saved | {"checksum": ""}))
 
 
 def refusal(connection: Connection, text: str) -> str:

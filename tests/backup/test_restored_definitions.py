@@ -17,39 +17,13 @@ from dsdb.backup.definitions import Definitions
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS
 from dsdb.cli.dump import dump, load
 from dsdb.driver.connection import Connection
-
-SHOWN = (
-    "SHOW CONSTRAINTS",
-    "SHOW INDEXES",
-    "SELECT table_name, column_name, is_nullable, column_default, is_identity FROM information_schema.columns "
-    "WHERE table_schema IN ('public', 'app') ORDER BY 1, 2",
-    "SHOW CONSISTENCY FROM INDEXES",
-)
+from tests.backup.databases import SHOWN, entered, rows, state
 
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[Connection]:
     with dsdb.connect(autocommit=True) as opened:
         yield opened
-
-
-def rows(connection: Connection, text: str) -> list[tuple[object, ...]]:
-    return connection.execute(text).fetchall()
-
-
-def entered(node: Connection, database: str, *, is_new: bool = False) -> Connection:
-    if is_new:
-        node.execute(f"CREATE DATABASE {database}")
-    connection = node.clone(database)
-    connection.autocommit = True
-    return connection
-
-
-def state(connection: Connection) -> dict[str, object]:
-    """Return all statements that make the database, except positions of sequences, and the rows of all tables and views."""
-    made = [row for row in rows(connection, "SHOW CREATE DATABASE") if row[0] != "position"]
-    names = {f'"{schema}"."{name}"' for kind, schema, name, _ in made if kind in ("table", "view")}
-    return {"made": made, **{name: sorted(rows(connection, f"TABLE {name}"), key=repr) for name in sorted(names)}}
 
 
 def test_comments_on_all_objects_are_restored_and_dumped(node: Connection, tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from bench.run import WORK, WORK_GROUPS
 from bench.sides.sqlite_file import SqliteClient, SqliteSide
 from bench.turns import take_turns
 from bench.workloads import workloads
-from tests.bench.test_bench_results import line
+from tests.bench.result_lines import line
 
 HOT = bank.ACCOUNTS["bank-hot"]
 CONTEXT = click.Context(click.Command("bench"))

@@ -15,30 +15,10 @@ import pytest
 from bench import clients, rows
 from bench.background import Run
 from bench.clients import FAILURES_IN_A_ROW_MAX, SliceOrder, run_slice
-from bench.machine import MachineState, OtherLoad, ProcessTimes, filesystem_of, memory_mib, other_load, read_machine
-from bench.results import SliceResult, ratios, summarise
+from bench.machine import MachineState, ProcessTimes, filesystem_of, memory_mib, other_load, read_machine
+from bench.results import ratios, summarise
 from bench.workloads import Argument
-
-QUIET = OtherLoad(cores=0.0, steal_cores=0.0, names="", load_1m=0.0)
-
-
-def line(contender: str, turn: int, rate: float) -> SliceResult:
-    return SliceResult(
-        workload="read",
-        clients=1,
-        turn=turn,
-        contender=contender,
-        is_dsdb=contender.startswith("dsdb"),
-        unit="statements",
-        rate=rate,
-        statements=int(rate),
-        seconds=1.0,
-        p50_ms=1000 / rate,
-        p99_ms=2000 / rate,
-        server_cpu_us=100.0,
-        client_cpu_us=20.0,
-        other_load=QUIET,
-    )
+from tests.bench.result_lines import line
 
 
 def test_ratios_are_taken_within_a_turn_so_that_noise_hits_both_sides() -> None:

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from dsdb.driver.connection import Connection
-from tests.clients.test_types import clients, port
+from tests.clients.connected_clients import clients, port
 
 __all__ = ["clients", "port"]
 

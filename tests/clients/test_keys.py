@@ -11,7 +11,7 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.types import collation
-from tests.clients.test_types import MANY, clients, copies, port
+from tests.clients.connected_clients import MANY, clients, copies, port
 
 __all__ = ["clients", "port"]
 pytestmark = pytest.mark.long

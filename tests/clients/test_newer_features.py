@@ -11,7 +11,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from tests.clients.test_types import clients, copies, port
+from tests.clients.connected_clients import clients, copies, port
 from tests.node.copy_option_cases import CASES, outcome
 
 __all__ = ["clients", "port"]

@@ -15,7 +15,7 @@ from sqlalchemy.dialects.postgresql import HSTORE
 
 import dsdb
 from dsdb.driver.connection import Connection
-from tests.clients.test_types import MANY, clients, copies, port
+from tests.clients.connected_clients import MANY, clients, copies, port
 
 __all__ = ["clients", "port"]
 pytestmark = pytest.mark.long

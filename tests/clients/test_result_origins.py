@@ -9,7 +9,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.clients.test_types import port
+from tests.clients.connected_clients import port
 from tests.differential.postgres import run_postgres
 
 __all__ = ["port"]

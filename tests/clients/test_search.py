@@ -10,7 +10,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from tests.clients.test_types import MANY, clients, copies, port  # noqa: F401
+from tests.clients.connected_clients import MANY, clients, copies, port  # noqa: F401
 
 pytestmark = pytest.mark.long
 

@@ -15,7 +15,7 @@ from sqlalchemy.types import UserDefinedType
 
 import dsdb
 from dsdb.driver.connection import Connection
-from tests.clients.test_types import clients, copies, port
+from tests.clients.connected_clients import clients, copies, port
 
 __all__ = ["clients", "port"]
 

@@ -10,6 +10,7 @@ import pytest
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from tests.cluster.cut_cluster import PATIENCE_S, SLEEP, wait_begun, wait_equal, wait_until
+from tests.cluster.node_probes import ranges_without_quorum
 
 
 def health(node: NodeProcess) -> tuple[int, str | None]:
@@ -21,15 +22,6 @@ def health(node: NodeProcess) -> tuple[int, str | None]:
             status, body = error.code, json.load(error)
     assert body["status"] == ("ok" if status == 200 else "unavailable")
     return status, body["reason"]
-
-
-def metric(node: NodeProcess, name: str) -> float:
-    with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=PATIENCE_S) as response:
-        return next(float(line.split()[1]) for line in response if line.startswith(f"{name} ".encode()))
-
-
-def ranges_without_quorum(node: NodeProcess) -> float:
-    return metric(node, "dsdb_ranges_without_quorum")
 
 
 @pytest.mark.long

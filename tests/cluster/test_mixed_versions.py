@@ -1,7 +1,5 @@
 """Nodes of the last release serve beside those of this version.  Older clusters upgrade with all nodes stopped."""
 
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -14,23 +12,8 @@ from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.driver.connection import Connection
 from dsdb.storage import formats
 from tests.cluster.cut_cluster import wait_equal, wait_until
-from tests.released.sources import source_of
-from tests.released.test_released import RELEASES
-
-
-def released_launcher(commit: str) -> tuple[str, ...]:
-    """Return the command of a release."""
-    try:
-        source = source_of(commit)
-    except subprocess.CalledProcessError:
-        pytest.skip(f"this clone lacks commit {commit}")
-    return ("env", "-C", str(source), sys.executable, "-m", "dsdb.cli")
-
-
-def run(node: NodeProcess, text: str) -> list[tuple[object, ...]]:
-    with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
-        cursor = connection.execute(text)
-        return cursor.fetchall() if cursor.description else []
+from tests.cluster.released_nodes import released_launcher, run
+from tests.released.releases import RELEASES
 
 
 @pytest.mark.long

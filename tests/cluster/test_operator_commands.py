@@ -11,7 +11,7 @@ import pytest
 
 import dsdb
 from tests.cluster.cut_cluster import ask, restore, wait_equal, wait_until
-from tests.cluster.test_elastic import DEAD_AFTER_S, PATIENCE_S, Nodes
+from tests.cluster.growing_cluster import DEAD_AFTER_S, PATIENCE_S, Nodes
 
 RANGES = 12
 LAG_LEAST_S = 4.8

@@ -2,7 +2,6 @@
 
 import json
 import re
-import ssl
 import subprocess
 import sys
 import urllib.error
@@ -17,17 +16,9 @@ import pytest
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from tests import forked
-from tests.cluster.cut_cluster import PATIENCE_S, wait_equal
+from tests.cluster.cut_cluster import PATIENCE_S
+from tests.cluster.node_probes import run_start, wait_healthy
 from tests.cluster.writer import Writer
-
-
-def run_start(*arguments: str) -> tuple[int, str]:
-    """Run a `dsdb start` that should fail, and return its exit code and output."""
-    command = [sys.executable, "-m", "dsdb.cli", "start", "--http", "off", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    said = done.stdout + done.stderr
-    assert "Traceback" not in said
-    return done.returncode, said
 
 
 def test_every_range_is_on_three_nodes_and_sql_works_through_each(cluster: ProcessCluster) -> None:
@@ -117,23 +108,6 @@ def test_nothing_acknowledged_is_lost_when_a_node_is_killed(cluster: ProcessClus
     writer.stop()
     writer.check(f"dsdb://{victim.address}")
     assert writer.longest_pause_s < 10
-
-
-def wait_healthy(base: str, context: ssl.SSLContext | None = None) -> dict[str, object]:
-    """Return the first answer of /health without an error.  A busy node answers 503."""
-    body: dict[str, object] = {}
-
-    def status() -> int:
-        try:
-            with urllib.request.urlopen(f"{base}/health", timeout=PATIENCE_S, context=context) as response:
-                body.update(json.load(response))
-                return response.status
-        except urllib.error.HTTPError as error:
-            with error:
-                return error.code
-
-    wait_equal(status, 200)
-    return body
 
 
 def test_health_and_metrics(cluster: ProcessCluster) -> None:

@@ -32,7 +32,7 @@ from dsdb.tls.authority import Authority, Validity
 from dsdb.tls.contexts import client_context
 from dsdb.tls.files import KeyPair, client_files, node_files
 from tests.cluster.cut_cluster import SLEEP, cancelling, wait_equal, wait_until
-from tests.cluster.test_processes import run_start, wait_healthy
+from tests.cluster.node_probes import run_start, wait_healthy
 from tests.continuity.clients import ctrl_c
 
 YEAR = Validity(365)

@@ -23,7 +23,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.store.maintenance.folding import RowPagePolicy
 from dsdb.store.reports import cold_ranges
 from dsdb.store.store_config import StoreConfig
-from tests.jobs.test_row_ttl import run
+from tests.jobs.one_node import run
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.sim.simulated_time import freezer
 

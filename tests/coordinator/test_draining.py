@@ -11,6 +11,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.storage.keys import index_prefix
+from tests.coordinator.range_listings import leases
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 
 TRANSFER = TransferLeaseRequest(RangeId(2), StoreId(2))
@@ -21,10 +22,6 @@ async def start_three(hosts: Hosts) -> list[Host]:
     others = [await hosts.start(Host(f"h{number}", Address(f"10.0.0.{number}", 7432)), one) for number in (2, 3)]
     await until(lambda: has_replicas(one, {1, 2, 3}))
     return [one, *others]
-
-
-def leases(host: Host) -> list[RangeId]:
-    return [desc.range_id for desc in host.parts.store.descriptors() if host.parts.store.holds_lease(desc.range_id)]
 
 
 async def is_drained(at: Host) -> bool:

@@ -17,7 +17,7 @@ from dsdb.sql.ports.placement_constraints import Constraint
 from dsdb.storage.keys import table_prefix
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.txn.sampling import Access
-from tests.coordinator.test_spreading import DISTRICT, ITEM, STOCK, World, finished, key, table
+from tests.coordinator.made_up_loads import DISTRICT, ITEM, STOCK, World, finished, key, table
 
 Draw = Callable[[random.Random, int], list[bytes]]
 

@@ -27,7 +27,7 @@ from dsdb.sql.table.table_rows import value_encoder
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.keys import SYSTEM_END, index_prefix
 from dsdb.txn.sampling import Access
-from tests.coordinator.test_spreading import World, finished, table
+from tests.coordinator.made_up_loads import World, finished, table
 
 PLANS_MAX, JUDGED_SAMPLES = 5, 300
 

@@ -4,9 +4,9 @@ import msgspec
 import trio
 
 from dsdb.env import Address
-from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.storage.keys import KEY_MAX, META_PREFIX, SYSTEM_END, Span, meta_key, prefix_end, system_key, table_prefix
+from dsdb.storage.keys import KEY_MAX, SYSTEM_END, system_key, table_prefix
 from dsdb.store.load.range_settings import StoredSettings
+from tests.coordinator.range_listings import index
 from tests.node.hosts import Host, Hosts, simulate, until
 from tests.sim.node_clients import execute
 
@@ -17,12 +17,6 @@ PLACED = 56
 
 def key(table: int) -> bytes:
     return table_prefix(1, table)
-
-
-async def index(host: Host) -> list[RangeDescriptor]:
-    """Return the addressing entries of all table ranges."""
-    rows = await host.parts.transactions.begin().scan(Span(meta_key(SYSTEM_END + b"\x00"), prefix_end(META_PREFIX)))
-    return [msgspec.msgpack.decode(value, type=RangeDescriptor) for _, value in rows]
 
 
 def test_the_ranges_that_dropped_tables_leave_become_one_but_for_a_placed_table() -> None:

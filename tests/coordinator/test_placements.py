@@ -9,14 +9,13 @@ from dsdb.coordinator import plan_context, repair
 from dsdb.coordinator.placement import Place, Placement, Placements, placement_warnings, refusal_of_placement
 from dsdb.coordinator.status import refusal_of
 from dsdb.coordinator.view import NodeState, RangeView, StoreState, voters_of
-from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import NodeId, RangeId
-from dsdb.raft.messages import ReplicaId
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.ports.placement_constraints import constraints_text, is_met, read_constraints
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, SYSTEM_END, table_prefix
 from dsdb.store.load.range_settings import StoredSettings
 from tests.coordinator.clusters import locality, parse
+from tests.coordinator.made_up_ranges import a_range, placed
 from tests.coordinator.simulation import World
 
 TABLES = range(250, 262)
@@ -32,19 +31,6 @@ CONSTRAINTS = (
     "{zone=z0: 3, zone=z1: 2}",
 )
 PREFERENCES = ("", "zone=z0", "-zone=z1", "zone=nowhere")
-
-
-def placed(replicas: int | None = None, constraints: str | None = None, prefer: str | None = None) -> StoredSettings:
-    return StoredSettings(
-        database_id=1,
-        replicas=replicas,
-        constraints=None if constraints is None else read_constraints("constraints", constraints),
-        lease_preference=None if prefer is None else read_constraints("lease_preference", prefer),
-    )
-
-
-def a_range(start: bytes, end: bytes) -> RangeDescriptor:
-    return RangeDescriptor(RangeId(7), start, end, 1, (), ReplicaId(1))
 
 
 def test_the_placement_of_a_range_is_that_of_its_only_table() -> None:

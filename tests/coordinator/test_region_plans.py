@@ -13,8 +13,8 @@ from dsdb.sql.ports.placement_constraints import PlacedKind, constraints_text
 from dsdb.storage.keys import table_prefix
 from dsdb.store.load.range_settings import StoredSettings
 from tests.coordinator.clusters import locality
+from tests.coordinator.made_up_ranges import a_range, placed
 from tests.coordinator.simulation import World
-from tests.coordinator.test_placements import a_range, placed
 
 REGIONS = ("eu", "us", "ap")
 

@@ -12,31 +12,11 @@ from dsdb.coordinator.placement import Placements
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.scatter import scatter
 from dsdb.coordinator.status import MoveStatuses, why_scatter_waits
-from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView, voters_of
-from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
+from dsdb.coordinator.view import ClusterView, NodeState, StoreState, StoreView, voters_of
 from dsdb.kv.ids import NodeId, RangeId, StoreId
-from dsdb.raft.messages import ReplicaId
 from dsdb.sql.ports.placement_constraints import read_constraints
-from dsdb.storage.keys import table_prefix
 from dsdb.store.load.range_settings import StoredSettings
-
-
-def cluster(stores: int, ranges: int, *, zones: int = 0) -> ClusterView:
-    """Return a cluster whose ranges are all on the first three stores, with all leases at the first."""
-    view = ClusterView()
-    for number in range(1, stores + 1):
-        locality = (("zone", f"z{number % zones}"),) if zones else ()
-        view.put_store(StoreView(store_id=StoreId(number), node_id=NodeId(number), locality=locality))
-    for number in range(1, ranges + 1):
-        view.put_range(range_on(number, [1, 2, 3], leaseholder=1))
-    return view
-
-
-def range_on(number: int, stores: list[int], *, leaseholder: int, generation: int = 1) -> RangeView:
-    replicas = tuple(ReplicaDescriptor(ReplicaId(at), NodeId(store), StoreId(store)) for at, store in enumerate(stores, 1))
-    key = table_prefix(1, 100) + b"%04d"
-    desc = RangeDescriptor(RangeId(number), key % number, key % (number + 1), generation, replicas, ReplicaId(9))
-    return RangeView(desc=desc, leaseholder=StoreId(leaseholder), lease_term=generation + 1)
+from tests.coordinator.made_up_ranges import cluster, range_on
 
 
 def carry_out(view: ClusterView, move: Move) -> None:

@@ -20,8 +20,8 @@ import click
 
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import check_out
-from tests.deployment.test_image import ROOT, copy_as_docker, missing_from
-from tests.driver.test_examples import PATIENCE_S, Terminal
+from tests.deployment.image_files import ROOT, copy_as_docker, missing_from
+from tests.driver.manual_examples import PATIENCE_S, Terminal
 
 SOURCES = ("wheel", "sdist", "git", "image")
 PYTHONS = ("3.11", "3.14")

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.deployment.deployment_pages import blocks
 from tests.deployment.loopback import free_ports, wait_until
-from tests.deployment.test_service_files import blocks
 
 PAGE = "proxies.md"
 

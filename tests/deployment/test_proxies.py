@@ -14,9 +14,9 @@ from dsdb.driver import hosts
 from dsdb.testing.cluster import Cluster
 from dsdb.testing.server import Server
 from dsdb.tls.authority import Authority, Validity
+from tests.deployment.deployment_pages import blocks
 from tests.deployment.loopback import wait_until
 from tests.deployment.proxies import PAGE, haproxy, pgbouncer, program
-from tests.deployment.test_service_files import blocks
 
 ACCEPTING, REJECTING = 0, 1
 """Exit codes of pg_isready."""

@@ -21,10 +21,9 @@ import pytest
 import yaml
 
 from dsdb.cli.start import CLEAN_STOP_S, start_command
+from tests.deployment.deployment_pages import DOCS, PAGES, blocks
 from tests.deployment.loopback import PATIENCE_S, free_ports, wait_until
 
-DOCS = Path(__file__).parents[2] / "docs/deployment"
-PAGES = DOCS.with_name("operations")
 SERVICE_LINKS = {"DSDB_PORT": "tcp://127.0.0.1:1", "DSDB_CLIENTS_PORT_7432_TCP": "tcp://127.0.0.1:1", "DSDB_CLIENTS_SERVICE_PORT_SQL": "1"}
 """Some of the variables that Kubernetes gives to each pod."""
 
@@ -105,11 +104,6 @@ def site(tmp_path: Path) -> Iterator[Site]:
     for node in made.nodes.values():
         node.kill()
         node.wait()
-
-
-def blocks(page: str, heading: str, language: str) -> list[str]:
-    section = (PAGES / page).read_text().split(f"# {heading}\n")[1].split("\n## ")[0]
-    return re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
 
 
 def commands(page: str, heading: str) -> list[list[str]]:

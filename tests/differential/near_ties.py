@@ -25,9 +25,9 @@ from dsdb.sql.table.table_rows import primary_key, rows_of
 from dsdb.sql.types.sql_type import BIGINT, INT, NUMERIC
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.testing.server import Server
+from tests.differential.answers import answer
 from tests.differential.pg_dump import new_database
 from tests.differential.postgres import run_postgres
-from tests.differential.test_locales import answer
 from tests.sql.select_session import FixedCatalog, SelectSession, table
 
 ROWS, GROUPS, QUERIES_PER_TABLE = 150, 45, 50

@@ -16,10 +16,10 @@ import psycopg
 
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
 from dsdb.testing.server import Server
+from tests.differential.answers import answer
 from tests.differential.near_ties import CONSTANTS, OPERATORS, Generator, first_difference
 from tests.differential.pg_dump import new_database
 from tests.differential.postgres import run_postgres
-from tests.differential.test_locales import answer
 
 BLOCKS = 3
 ROWS = (BLOCKS - 1) * BLOCK_ROWS_MAX + 3_000

@@ -11,10 +11,9 @@ import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.testing.server import Server
 from tests.clients.install import find_newer
+from tests.differential.answers import answer, statements_of
 from tests.differential.pg_dump import Tools, entries, new_database
 from tests.differential.postgres import IS_NEWER, NoPostgresError, find_programs, run_postgres
-from tests.differential.test_locales import answer
-from tests.differential.test_partitions import statements_of
 
 ONLY_AS_18 = (
     "ALTER TABLE numbered ALTER a DROP NOT NULL",

@@ -11,10 +11,9 @@ from psycopg.conninfo import make_conninfo
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.testing.server import Server
+from tests.differential.answers import answer, dumped, psql, statements_of
 from tests.differential.pg_dump import installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
-from tests.differential.test_locales import answer
-from tests.differential.test_partitions import dumped, psql, statements_of
 
 pytestmark = pytest.mark.long
 

@@ -12,9 +12,9 @@ from psycopg.conninfo import make_conninfo
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.testing.server import Server
+from tests.differential.answers import answer
 from tests.differential.pg_dump import entries, installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
-from tests.differential.test_locales import answer
 
 pytestmark = pytest.mark.long
 SCRIPT = Path(__file__).parents[1] / "sql" / "scripts" / "large_objects_are_rows.sql"

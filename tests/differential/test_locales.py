@@ -12,9 +12,10 @@ from psycopg.conninfo import make_conninfo
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.testing.server import Server
+from tests.differential.answers import answer
 from tests.differential.pg_dump import entries, installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
-from tests.sql.catalog.test_database_locales import LOCALE, SCRIPT
+from tests.sql.catalog.german_database import LOCALE, SCRIPT
 
 pytestmark = pytest.mark.long
 
@@ -23,13 +24,6 @@ pytestmark = pytest.mark.long
 def server() -> Iterator[Server]:
     with Server() as found:
         yield found
-
-
-def answer(connection: psycopg.Connection, statements: str) -> object:
-    """Return the texts of the last result, or the SQLSTATE."""
-    result = connection.pgconn.exec_(statements.encode())
-    rows = [[result.get_value(row, column) for column in range(result.nfields)] for row in range(result.ntuples)]
-    return result.error_field(psycopg.pq.DiagnosticField.SQLSTATE) or rows
 
 
 def test_the_script_and_its_dump_equal_those_of_postgresql(server: Server) -> None:

@@ -11,12 +11,11 @@ from dsdb.cli.dump import dump, load
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.testing.server import Server
 from tests.clients.install import find_newer
+from tests.differential.answers import answer, statements_of
 from tests.differential.pg_dump import Tools, entries, new_database
 from tests.differential.postgres import run_postgres
-from tests.differential.test_locales import answer
-from tests.differential.test_partitions import statements_of
 from tests.sql.conformance import LocalDatabase
-from tests.sql.test_statement_scripts import shown
+from tests.sql.golden_scripts import shown
 
 
 @pytest.mark.long

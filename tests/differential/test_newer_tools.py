@@ -15,10 +15,10 @@ from dsdb.cli.migrate.servers import Server
 from dsdb.cli.processes import ProcessCluster
 from tests.clients.install import find_newer
 from tests.deployment.loopback import wait_until
+from tests.differential.answers import answer
+from tests.differential.dumped_schema import ROLES, SCHEMA
 from tests.differential.pg_dump import Tools, entries, new_database
 from tests.differential.postgres import run_postgres
-from tests.differential.test_locales import answer
-from tests.differential.test_pg_dump import ROLES, SCHEMA
 
 pytestmark = pytest.mark.long
 NEWER_SCHEMA = """

@@ -1,8 +1,6 @@
 """Partitioned tables answer as PostgreSQL's do, look the same to its tools, and survive copies, backups and dumps."""
 
 import contextlib
-import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,33 +11,17 @@ from psycopg.conninfo import make_conninfo
 import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.testing.server import Server
-from tests.differential.pg_dump import entries, installed_tools, new_database
-from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
-from tests.differential.test_locales import answer
+from tests.differential.answers import answer, dumped, psql, statements_of
+from tests.differential.pg_dump import installed_tools, new_database
+from tests.differential.postgres import NoPostgresError, run_postgres
 
 pytestmark = pytest.mark.long
-
-
-def statements_of(name: str) -> list[str]:
-    return [line for line in Path(__file__).with_name(name).read_text().splitlines() if line and not line.startswith("--")]
 
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Server]:
     with Server() as found:
         yield found
-
-
-def psql(target: str, *options: str, text: str = "") -> str:
-    command = [str(find_programs() / "psql"), "-X", "-v", "ON_ERROR_STOP=1", *options, target]
-    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-def dumped(target: str) -> object:
-    # These lines have random keys.
-    return entries(re.sub(r"\\(un)?restrict .*", "", installed_tools()[0].dump(target, "--no-owner", "--schema-only")))
 
 
 def test_the_script_and_its_dump_equal_those_of_postgresql(server: Server) -> None:

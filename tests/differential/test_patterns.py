@@ -14,9 +14,9 @@ from dsdb.sql.functions.texts.patterns import matchers, translation
 from dsdb.sql.functions.texts.regex import all_matches, regexp_like, regexp_replace
 from dsdb.sql.text.pattern_letters import ASCII, ICU, with_letters
 from dsdb.testing.server import Server
+from tests.differential.answers import answer
 from tests.differential.pg_dump import new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
-from tests.differential.test_locales import answer
 
 pytestmark = pytest.mark.long
 

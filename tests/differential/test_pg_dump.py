@@ -14,13 +14,12 @@ from psycopg.conninfo import make_conninfo
 from dsdb.cli.processes import ProcessCluster
 from tests.deployment.loopback import wait_until
 from tests.differential import definitions
+from tests.differential.dumped_schema import ROLES, SCHEMA
 from tests.differential.pg_dump import Tools, compare, entries, installed_tools, new_database
 from tests.differential.postgres import NODE_OPTIONS, NoPostgresError, run_postgres
 from tests.seeds import seeds
 
 pytestmark = pytest.mark.long
-SCHEMA = Path(__file__).with_name("pg_dump_schema.sql")
-ROLES = "".join([f"CREATE ROLE {name};" for name in ("pgdump_ann", '"pgdump Bob"', *definitions.ROLES)])
 RARE_DEFINITIONS = """\
 CREATE TABLE k (i int, n numeric, x text, v varchar, c char(2), s timestamp, o bool, j jsonb, a int[]);
 ALTER TABLE k ADD CHECK ((i, n) = (1, 2) AND o);

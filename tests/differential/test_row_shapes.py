@@ -7,10 +7,9 @@ import pytest
 
 import dsdb
 from dsdb.testing.server import Server
+from tests.differential.answers import answer, statements_of
 from tests.differential.pg_dump import new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
-from tests.differential.test_locales import answer
-from tests.differential.test_partitions import statements_of
 
 pytestmark = pytest.mark.long
 

@@ -12,7 +12,7 @@ from dsdb.sql.admin.show import _CLUSTER_SUBJECTS, _SUBJECTS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.commands import _PRODUCTIONS
 from dsdb.sql.parse.parser import parse_statements
-from tests.driver.test_examples import ROOT, blocks
+from tests.driver.manual_examples import ROOT, blocks
 
 TOKEN = re.compile(r"'[^']*'|\w+|, …|\S")
 RULE = re.compile(r"(\w+): (.*)")

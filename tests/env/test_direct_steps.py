@@ -5,11 +5,11 @@ import sys
 import pytest
 import trio
 import trio.testing
-from test_poller import Steps, run
 
 from dsdb.env import beats
 from dsdb.env.pending import Pending
 from dsdb.env.poller import current_poller
+from tests.env.polled_connection import Steps, run
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
 

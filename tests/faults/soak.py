@@ -38,7 +38,7 @@ from tests.faults.chaos import Chaos
 from tests.faults.chaos_cluster import LAUNCHER, START_S
 from tests.faults.soak_clients import COLUMNS, Clients, create_tables
 from tests.migrate.databases import LOGICAL, PATIENCE_S, is_copied, run, wait_until
-from tests.released.test_released import RELEASES
+from tests.released.releases import RELEASES
 
 RELEASE = RELEASES[-1]
 NODES, SURVIVORS = 6, 3

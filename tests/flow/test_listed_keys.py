@@ -11,8 +11,6 @@ from dsdb.flow.scanning import LISTED_ROWS, Piece
 from dsdb.kv.ids import RangeId
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.ports.stages import LeafStage, TableScan
-from dsdb.storage.datum import Kind
-from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span
@@ -20,9 +18,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import IntentsFoundError
 from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn import Overlay
-
-LAYOUT = RowLayout(layout_id=1, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))
-encode = codec_for(LAYOUT).encode
+from tests.flow.integer_rows import LAYOUT, encode
 
 
 def key(prefix: int, number: int = 0) -> bytes:

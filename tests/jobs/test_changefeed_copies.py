@@ -9,7 +9,7 @@ import confluent_kafka
 import msgspec
 import pytest
 import trio
-from confluent_kafka import Consumer, KafkaError, TopicPartition
+from confluent_kafka import KafkaError
 
 import dsdb
 from dsdb.driver.connection import Connection
@@ -17,12 +17,11 @@ from dsdb.jobs import Cleanup, VersionCollector
 from dsdb.jobs.change_feeds import kafka_sink
 from dsdb.node.parts import NodeParts
 from dsdb.sql.catalog.jobs.change_feeds import change_feeds
-from tests.jobs.test_changefeeds import Receiver, brokers, connection, receiver, wait_for
-from tests.jobs.test_cleanup import holds_of
+from tests.jobs.changefeed_receivers import QUICKLY, Receiver, brokers, connection, messages_in, receiver, wait_for
+from tests.jobs.stored_tables import holds_of
 
 __all__ = ["brokers", "connection", "receiver"]
 
-QUICKLY = "WITH (interval '20ms')"
 SCHEMA_CHANGES = (
     "ALTER TABLE t ALTER qty TYPE DECIMAL(12,2)",
     "ALTER TABLE t ALTER price TYPE INT USING price * 100",
@@ -185,21 +184,6 @@ def test_requests_keep_their_limits_and_name_a_row_that_cannot(connection: Conne
     assert (omitted["id"], omitted["_change"], omitted["_omitted_bytes"] // 1000) == (7, "update", 60)
     assert max(receiver.sizes[-3:]) <= 30_000
     wait_for(lambda: job_of(connection, "f") == ("running", None))
-
-
-def messages_in(brokers: str, topic: str, is_enough: Callable[[list[tuple[bytes | None, Any]]], object]) -> list[tuple[bytes | None, Any]]:
-    """Read the keys and values of a topic until they are enough."""
-    consumer = Consumer({"bootstrap.servers": brokers, "group.id": "g", "log_level": 0, "fetch.wait.max.ms": 20})
-    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(4)])
-    found: list[tuple[bytes | None, Any]] = []
-
-    def read() -> object:
-        found.extend((each.key(), json.loads(each.value() or b"null")) for each in consumer.consume(100, timeout=0.05) if not each.error())
-        return is_enough(found)
-
-    wait_for(read)
-    consumer.close()
-    return found
 
 
 def test_a_row_that_is_too_large_for_kafka_is_named_and_can_be_passed(connection: Connection, brokers: str) -> None:

@@ -17,7 +17,7 @@ from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.history.table_changes import ChangedRows
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account, MemoryBudget
 from dsdb.sql.types.sql_type import TEXT
-from tests.jobs.test_changefeeds import Receiver, brokers, receiver
+from tests.jobs.changefeed_receivers import Receiver, brokers, receiver
 
 __all__ = ["brokers", "receiver"]
 

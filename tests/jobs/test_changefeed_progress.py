@@ -9,8 +9,7 @@ import pytest
 from dsdb.driver.connection import Connection
 from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.sinks import FileSink
-from tests.jobs.test_changefeed_copies import QUICKLY, messages_in
-from tests.jobs.test_changefeeds import Receiver, brokers, connection, receiver, wait_for
+from tests.jobs.changefeed_receivers import QUICKLY, Receiver, brokers, connection, messages_in, receiver, wait_for
 
 __all__ = ["brokers", "connection", "receiver"]
 

@@ -2,10 +2,6 @@
 
 import json
 import socket
-import threading
-import time
-from collections.abc import Callable, Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -16,71 +12,10 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.jobs.change_feeds import feed_run, http_sink, kafka_sink
-from dsdb.jobs.runner import JobRunner
-from dsdb.sql.admin import feed_commands
+from dsdb.jobs.change_feeds import http_sink, kafka_sink
+from tests.jobs.changefeed_receivers import Receiver, brokers, connection, receiver, wait_for
 
-
-class Receiver(ThreadingHTTPServer):
-    """Refuses the first request.  answer: gives the status for a body, once no refusals are left."""
-
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.refusals = 1
-        self.answer: Callable[[bytes], int] = lambda body: 204
-        self.received: list[dict[str, Any]] = []
-        self.sizes: list[int] = []
-        self.users: set[str | None] = set()
-        self.paths: set[str] = set()
-        self.url = f"http://127.0.0.1:{self.server_port}"
-
-    @property
-    def rows(self) -> list[dict[str, Any]]:
-        return [row for body in self.received for row in body["rows"]]
-
-
-class Handler(BaseHTTPRequestHandler):
-    server: Receiver
-
-    def do_POST(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"]))
-        is_refused = self.server.refusals > 0
-        self.server.refusals -= is_refused
-        status = 503 if is_refused else self.server.answer(body)
-        if status == 204:
-            self.server.sizes.append(len(body))
-            self.server.users.add(self.headers["Authorization"])
-            self.server.paths.add(self.path)
-            self.server.received.append(json.loads(body))
-        self.send_response(status)
-        self.end_headers()
-
-    def log_message(self, format: str, *args: object) -> None:
-        pass
-
-
-@pytest.fixture
-def receiver() -> Iterator[Receiver]:
-    with Receiver() as server:
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        yield server
-        server.shutdown()
-
-
-@pytest.fixture
-def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
-    monkeypatch.setattr(JobRunner, "poll_s", 0.05)
-    monkeypatch.setattr(feed_run, "RETRY_MAX_S", 0.05)
-    monkeypatch.setattr(feed_commands, "INTERVAL_MS_MIN", 20)
-    with dsdb.connect(autocommit=True) as opened:
-        yield opened
-
-
-def wait_for(check: Callable[[], object]) -> None:
-    until = time.monotonic() + 60
-    while not check():
-        assert time.monotonic() < until
-        time.sleep(0.02)
+__all__ = ["brokers", "connection", "receiver"]
 
 
 def test_feeds_reach_files_and_servers(connection: Connection, receiver: Receiver, tmp_path: Path) -> None:
@@ -145,14 +80,6 @@ def test_an_idle_feed_sends_resolved_timestamps(connection: Connection, receiver
     receiver.answer = lambda body: refused.append(body) or 400
     wait_for(lambda: len(refused) > 2)
     assert connection.execute("SELECT state, why FROM system.jobs WHERE kind = 'changefeed'").fetchall() == [("running", None)]
-
-
-@pytest.fixture(scope="module")
-def brokers() -> Iterator[str]:
-    """Two brokers on the loopback interface, which live as long as this client."""
-    client = Producer({"test.mock.num.brokers": 2, "log_level": 0})
-    yield ",".join(f"{broker.host}:{broker.port}" for broker in client.list_topics(timeout=10).brokers.values())
-    client.close()
 
 
 def test_the_changes_of_a_row_stay_in_one_partition_of_kafka(connection: Connection, brokers: str) -> None:

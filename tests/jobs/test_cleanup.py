@@ -11,7 +11,7 @@ from trio.testing import MockClock
 
 import dsdb
 from dsdb.env import Address
-from dsdb.jobs import Cleanup, VersionHolds, cleanup
+from dsdb.jobs import Cleanup, cleanup
 from dsdb.jobs.version_tokens import sweep_tokens
 from dsdb.node import activity
 from dsdb.node.node import Node
@@ -19,26 +19,11 @@ from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.storage.engine import Family
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.keys import TABLE_PREFIX, index_prefix, index_span_of, prefix_end, prefix_span, system_key
+from dsdb.storage.keys import TABLE_PREFIX, index_prefix, index_span_of, prefix_span, system_key
+from tests.jobs.stored_tables import execute, holds_of, stored_rows
 
 ROUNDS = 50
-
-
-async def execute(node: Node, text: str) -> list[tuple[object, ...]]:
-    assert node.parts is not None
-    (statement,) = node.parts.executor.prepare(text)
-    result = await node.parts.executor.run(SessionState(), statement, [])
-    return result.rows or []
-
-
-def stored_rows(engine: MemoryEngine) -> int:
-    return sum(len(keys) for keys, _ in engine.scan(Family.DELTA, TABLE_PREFIX, prefix_end(TABLE_PREFIX)))
-
-
-def holds_of(parts: NodeParts, age_s: float) -> VersionHolds:
-    return VersionHolds(parts.transactions.begin, parts.activity.oldest_reads, age_s=age_s)
 
 
 async def clean(node: Node, *, is_leader: bool = True, temporary_schemas: Sequence[int | None] = ()) -> None:

@@ -15,7 +15,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import quoted_text
 from dsdb.storage import formats
-from tests.jobs.test_row_ttl import on_one_node, run
+from tests.jobs.one_node import on_one_node, run
 from tests.node.hosts import Host
 
 SETUP = """CREATE EXTENSION pg_cron; CREATE USER ann; GRANT USAGE ON SCHEMA cron TO PUBLIC; GRANT CREATE ON SCHEMA public TO PUBLIC;

@@ -3,7 +3,6 @@
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any
 
 import confluent_kafka
 import pytest
@@ -30,26 +29,13 @@ from dsdb.sql.session.state.result import Result
 from dsdb.storage.keys import TABLE_PREFIX, prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, before
 from dsdb.txn import KvTransaction
-from tests.jobs.test_row_ttl import TTL, expire, run
+from tests.jobs.expiring_rows import TTL, expire
+from tests.jobs.failing_calls import UNAVAILABLE, fail_calls
+from tests.jobs.one_node import run
 from tests.node.hosts import Host, until
-from tests.txn.test_failing_ranges import on_one_node
+from tests.node.small_clusters import on_one_node
 
-UNAVAILABLE = RangeUnavailableError("no quorum")
 TABLE = "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)"
-
-
-def fail_calls(
-    patch: pytest.MonkeyPatch, owner: Any, name: str, errors: list[Exception], when: Callable[..., bool] = lambda *_: True
-) -> None:
-    """Let the next calls of an async function raise some errors, and remove those from their list."""
-    function = getattr(owner, name)
-
-    async def call(*arguments: Any, **options: Any) -> Any:
-        if errors and when(*arguments):
-            raise errors.pop(0)
-        return await function(*arguments, **options)
-
-    patch.setattr(owner, name, call)
 
 
 def fail_commits(patch: pytest.MonkeyPatch, prefix: bytes, errors: list[Exception]) -> None:

@@ -13,7 +13,7 @@ from dsdb.node.node_config import NodeConfig
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.timestamp import Timestamp
-from tests.jobs.test_cleanup import execute, holds_of, stored_rows
+from tests.jobs.stored_tables import execute, holds_of, stored_rows
 
 WRITES = 20
 AGE_S = 0.05

@@ -10,9 +10,9 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.writes import TxnWrites
-from tests.jobs.test_row_ttl import on_one_node, run
+from tests.jobs.one_node import on_one_node, run
 from tests.node.hosts import Host
-from tests.sim.test_cron_sim import nothing
+from tests.sim.planting import nothing
 
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 20), 0; ALTER TABLE t SPLIT AT VALUES (10)"
 STATE = "SELECT (SELECT sum(n) FROM t), (SELECT count(*) FROM pg_class WHERE relname = 'u')"

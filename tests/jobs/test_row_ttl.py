@@ -1,48 +1,17 @@
 """The job of a row TTL deletes just the expired rows, as their table's owner, whatever happens meanwhile."""
 
-from collections.abc import Awaitable, Callable
-from typing import Any
-
 import pytest
 import trio
 
 from dsdb.env import Address
-from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
 from dsdb.node.http.metrics import metrics
-from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.session.state.session_state import SessionState
+from tests.jobs.expiring_rows import TTL, expire
+from tests.jobs.one_node import on_one_node, run
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
-from tests.sim.node_clients import all_rows
 
-TTL = "WITH (ttl_expiration_expression = 'ends', ttl_delete_batch_size = 4)"
 ENDS = "CASE i % 3 WHEN 0 THEN now() + INTERVAL '1 day' WHEN 1 THEN now() - INTERVAL '1 second' END"
 """Of every three rows, one has expired, one will, and one never does."""
-
-
-async def run(host: Host, text: str, session: SessionState | None = None) -> list[tuple[Any, ...]]:
-    executor, rows = host.parts.executor, []
-    for statement in executor.prepare(text):
-        rows = await all_rows(await executor.run(session or SessionState(), statement, []))
-    return rows
-
-
-async def expire(host: Host, name: str, on_batch: Callable[[int], None] = lambda rows: None) -> str:
-    """Run the job of a table now."""
-    catalog = host.parts.leases.newest
-    assert catalog is not None
-    table = catalog.table(FIRST_DATABASE_ID, name)
-    assert table is not None
-    return await ExpiredRows(table.table_id, host.parts.services, host.parts.executor, on_batch).delete()
-
-
-def on_one_node(test: Callable[[Host], Awaitable[None]]) -> Callable[[], None]:
-    async def body(hosts: Hosts) -> None:
-        await test(await hosts.start(Host("a", Address("10.0.0.1", 7432))))
-
-    def in_simulation() -> None:
-        simulate(body)
-
-    return in_simulation
 
 
 @pytest.mark.long

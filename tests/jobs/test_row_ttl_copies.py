@@ -4,7 +4,7 @@ from pathlib import Path
 
 from dsdb.cli.dump import dump, load
 from dsdb.driver.connection import Connection
-from tests.jobs.test_changefeeds import connection
+from tests.jobs.changefeed_receivers import connection
 
 __all__ = ["connection"]
 

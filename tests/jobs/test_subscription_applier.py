@@ -20,7 +20,7 @@ from dsdb.sql.errors import ProtocolViolationError, SerializationError, SqlError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.publishers import SourceError
 from dsdb.sql.session.state.session_state import SessionState
-from tests.jobs.test_failing_steps import fail_calls
+from tests.jobs.failing_calls import fail_calls
 from tests.sql.conformance import LocalDatabase
 
 INT4, INT8, TEXT = 23, 20, 25

@@ -14,7 +14,7 @@ from dsdb.node.node import Node
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import system_key
-from tests.jobs.test_statistics import another_gateway, execute, on_a_node, table
+from tests.jobs.analyzed_table import another_gateway, execute, on_a_node, table
 
 if TYPE_CHECKING:
     from dsdb.env import Clock

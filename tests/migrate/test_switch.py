@@ -15,12 +15,10 @@ from dsdb.cli.migrate.checksums import TableComparison
 from dsdb.cli.migrate.servers import Server, ServerError
 from dsdb.cli.migrate.write_freeze import WriteFreeze
 from tests.cluster.browser import CHROMIUM, Browser
-from tests.migrate import test_command
 from tests.migrate.databases import migrate_command, run, wait_until
-from tests.migrate.test_command import NOTES, PATIENT, WRITE, Move, refuses_writes
+from tests.migrate.moves import NOTES, PATIENT, WRITE, Move, move, refuses_writes, servers
 
-move, servers = test_command.move, test_command.servers
-"""Fixtures."""
+__all__ = ["move", "servers"]
 
 pytestmark = pytest.mark.long
 

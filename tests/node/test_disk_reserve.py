@@ -9,7 +9,7 @@ import pytest
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
-from tests.storage.engine.test_engine_rocksdb import small_disk
+from tests.storage.engine.small_disks import small_disk
 
 ROWS = "INSERT INTO big SELECT g, (SELECT string_agg(md5((g * 100 + h)::text), '') FROM generate_series(1, 30) h) FROM generate_series"
 

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from tests.node.hosts import Host, Hosts, simulate
-from tests.node.test_slow_nodes import start
+from tests.node.small_clusters import start
 from tests.sim.slow_cluster import Session
 
 RANGES = 8

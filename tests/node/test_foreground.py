@@ -12,7 +12,7 @@ from dsdb.session.backlog import CREDIT_S_MAX, Backlog
 from dsdb.session.session import SHORT_S
 from tests.node.hosts import Hosts, simulate
 from tests.sim.advisory_sessions import open_session
-from tests.sql.locks.test_advisory_locks import Background, two_nodes
+from tests.sql.locks.waiting_sessions import Background, two_nodes
 
 
 async def send(client, seconds: float, pause_s: float = 0.02, text: str = "SELECT 1") -> None:

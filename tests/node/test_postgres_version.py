@@ -11,7 +11,7 @@ from dsdb.env import Address
 from dsdb.node import incidents
 from dsdb.node.node import Node
 from tests.node.hosts import Host, Hosts, simulate
-from tests.node.test_statement_times import connect
+from tests.node.protocol_clients import connect
 from tests.session.postgres_client import Client, query
 
 SEEN = "SELECT concat_ws(' ', current_setting('server_version_num'), current_setting('transaction_isolation'))"

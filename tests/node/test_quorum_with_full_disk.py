@@ -3,16 +3,14 @@
 import pytest
 import trio
 
-from dsdb.env import Address
 from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.sql.errors import CannotConnectNowError, UnknownOutcomeError
-from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import DiskFullError
 from dsdb.store.shared.context import StoreContext
-from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
-from tests.sim.slow_cluster import SlowCluster
-from tests.sim.test_slow_links import on_cluster
+from tests.node.hosts import Host, Hosts, simulate, until
+from tests.node.small_clusters import run_at, start_led_by_first
+from tests.sim.slow_cluster import SlowCluster, on_cluster
 
 
 def _fill_disk(host: Host | StoreContext) -> None:
@@ -26,39 +24,22 @@ def _make_room(host: Host) -> None:
     del vars(host.engine)["write"]
 
 
-async def _cluster(hosts: Hosts) -> list[Host]:
-    """Start three nodes with a table `t`; the first leads all ranges."""
-    found = [Host(f"h{number}", Address(f"10.0.0.{number}", 7432)) for number in (1, 2, 3)]
-    for host in found:
-        await hosts.start(host, *found[:1] if host is not found[0] else ())
-    await until(lambda: has_replicas(found[0], {1, 2, 3}))
-    await _run(found[0], "CREATE TABLE t (n INT PRIMARY KEY)")
-    store = found[0].parts.store
-    assert all(store.holds_lease(desc.range_id) for desc in store.descriptors())
-    return found
-
-
-async def _run(host: Host, text: str) -> None:
-    async for _ in host.parts.executor.execute(SessionState(), text):
-        pass
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("gateway", [0, 1])
 def test_writes_fail_and_name_the_full_disk_while_reads_go_on(gateway: int) -> None:
     async def body(hosts: Hosts) -> None:
-        nodes = await _cluster(hosts)
+        nodes = await start_led_by_first(hosts)
         hosts.kill(nodes[2])
         _fill_disk(nodes[1])
         with pytest.raises((CannotConnectNowError, UnknownOutcomeError)) as caught:
-            await _run(nodes[gateway], "INSERT INTO t VALUES (1)")
+            await run_at(nodes[gateway], "INSERT INTO t VALUES (1)")
         assert str(caught.value.detail).startswith("The disk of node 2 is full.")
         assert str(caught.value.detail).endswith("Node 3 does not answer.")
         assert ("Free some space" in caught.value.hint) == isinstance(caught.value, CannotConnectNowError)
         for _ in range(6):
             await trio.sleep(10)
             # A read of the key must wait, because the outcome of its write is open.
-            await _run(nodes[gateway], "SELECT * FROM t WHERE n > 1")
+            await run_at(nodes[gateway], "SELECT * FROM t WHERE n > 1")
 
     simulate(body)
 
@@ -68,14 +49,14 @@ def test_a_busy_leader_keeps_its_lease_whenever_the_other_node_dies(pause_s: flo
     """The leader checks its quorum more often than a promise of support ends, so it must not rely on the promise of the dead node."""
 
     async def body(hosts: Hosts) -> None:
-        nodes = await _cluster(hosts)
+        nodes = await start_led_by_first(hosts)
         _fill_disk(nodes[1])
         for number in range(round(50 * (2 + pause_s))):
-            await _run(nodes[0], f"INSERT INTO t VALUES ({number})")
+            await run_at(nodes[0], f"INSERT INTO t VALUES ({number})")
             await trio.sleep(0.02)
         hosts.kill(nodes[2])
         await trio.sleep(3)
-        await _run(nodes[0], "SELECT * FROM t")
+        await run_at(nodes[0], "SELECT * FROM t")
 
     simulate(body)
 
@@ -83,7 +64,7 @@ def test_a_busy_leader_keeps_its_lease_whenever_the_other_node_dies(pause_s: flo
 @pytest.mark.long
 def test_moves_that_failed_for_a_full_disk_are_repeated_once_it_has_room() -> None:
     async def body(hosts: Hosts) -> None:
-        one, _, three = await _cluster(hosts)
+        one, _, three = await start_led_by_first(hosts)
         hosts.kill(three)
         await trio.sleep(3)
         _fill_disk(one)
@@ -98,7 +79,7 @@ def test_moves_that_failed_for_a_full_disk_are_repeated_once_it_has_room() -> No
         _make_room(one)
         await trio.sleep(2)
         # This needs a move of the same range: a split.
-        await _run(one, "ALTER TABLE t CONFIGURE PLACEMENT (replicas = 5)")
+        await run_at(one, "ALTER TABLE t CONFIGURE PLACEMENT (replicas = 5)")
 
         async def is_split() -> bool:
             return len(one.parts.store.descriptors()) > 2
@@ -110,9 +91,9 @@ def test_moves_that_failed_for_a_full_disk_are_repeated_once_it_has_room() -> No
 
 def test_a_refused_log_in_names_the_full_disk_and_the_dead_node() -> None:
     async def body(hosts: Hosts) -> None:
-        one, two, three = await _cluster(hosts)
+        one, two, three = await start_led_by_first(hosts)
         _fill_disk(two)
-        await _run(one, "INSERT INTO t VALUES (1)")
+        await run_at(one, "INSERT INTO t VALUES (1)")
         await trio.sleep(2)
         hosts.kill(one)
         await trio.sleep(3)

@@ -6,13 +6,12 @@ import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.session.server import SessionServer
 from dsdb.sql.ports.cluster import process_id
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.node.protocol_clients import values
 from tests.session.postgres_client import Client, query
-
-
-async def values(client: Client, text: str) -> list[str]:
-    return [answer.removeprefix("D ") for answer in await client.ask(query(text)) if answer[0] in "DE"]
+from tests.sim.planting import check_guard, undo, undoes_a_fix
 
 
 def test_process_ids_have_31_bits() -> None:
@@ -99,3 +98,9 @@ def test_sessions_do_not_take_turns_to_wait_for_a_lost_quorum() -> None:
                     nursery.start_soon(try_lock, client, number)
 
     simulate(body)
+
+
+@undoes_a_fix
+def test_planted_a_restarted_node_reuses_the_process_ids_of_lock_holders() -> None:
+    plant = undo(SessionServer.number_sessions_from, "restarted_ms // SESSION_ID_MS", "0")
+    check_guard(plant, test_a_restarted_node_does_not_reuse_the_process_id_of_a_lock_holder)

@@ -10,7 +10,7 @@ from bench.plateau.census import census
 from dsdb.env import Address
 from dsdb.sql.resources.sized_cache import USES_MAX
 from tests.node.hosts import Host, Hosts, simulate
-from tests.node.test_statement_times import connect, values
+from tests.node.protocol_clients import connect, values
 from tests.session.postgres_client import query
 
 SESSIONS = (

@@ -7,7 +7,7 @@ from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.sql.ports.cluster import ProblemInfo
 from tests.node.hosts import Hosts, simulate, until
 from tests.publishing.consumer import connect
-from tests.publishing.test_stream import three_nodes
+from tests.publishing.scene import three_nodes
 
 CHECK = "SHOW CONSISTENCY FROM TABLE t"
 

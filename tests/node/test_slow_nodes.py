@@ -16,8 +16,9 @@ from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.node.http.range_metrics import range_health
 from dsdb.raft.messages import Append, TimeoutNow
-from tests.coordinator.test_draining import leases
+from tests.coordinator.range_listings import leases
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.node.small_clusters import start
 from tests.sim.slow_cluster import Session
 
 TABLES = RangeId(2)
@@ -47,15 +48,6 @@ async def suffering(fault: Fault, *hosts: Host) -> AsyncIterator[None]:
             nursery.start_soon(fault, host)
         yield
         nursery.cancel_scope.cancel()
-
-
-async def start(hosts: Hosts) -> list[Host]:
-    nodes: list[Host] = []
-    for n in (1, 2, 3):
-        nodes.append(await hosts.start(Host(f"h{n}", Address(f"10.0.0.{n}", 7432), locality=(("zone", str(n)),)), *nodes[:1]))
-    await until(lambda: has_replicas(nodes[0], {1, 2, 3}))
-    await Session(nodes[0].parts).execute("CREATE TABLE t (k INT PRIMARY KEY, n INT)", "INSERT INTO t VALUES (1, 0)")
-    return nodes
 
 
 async def write(at: Host, seconds: float) -> float:

@@ -18,6 +18,7 @@ from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.timeline import BEGINS, ENDS, PARTS, Lateness, Purpose, Timeline
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.node.protocol_clients import connect, values
 from tests.session.postgres_client import Client, query
 from tests.sim.network import SimClock
 from tests.sim.rare_events import _in_the_loop
@@ -25,10 +26,6 @@ from tests.sim.simulated_time import run_in_simulated_time
 
 WHOLE = " + ".join(f"{part}_ms" for part in PARTS)
 TAKE_ROW = "UPDATE t SET v = v + 1 WHERE id = 1"
-
-
-async def values(client: Client, *texts: str) -> list[str]:
-    return [answer.removeprefix("D ") for answer in await client.ask(*map(query, texts)) if answer[0] in "DE"]
 
 
 async def rows(client: Client, text: str) -> list[dict]:
@@ -40,11 +37,6 @@ async def three_nodes(hosts: Hosts) -> list[Host]:
     nodes = [first, *[await hosts.start(Host(name, Address(f"10.0.0.{at}", 7432)), first) for at, name in ((2, "b"), (3, "c"))]]
     await until(lambda: has_replicas(first, {1, 2, 3}))
     return nodes
-
-
-async def connect(hosts: Hosts, host: Host, user: str = "root") -> tuple[Client, int]:
-    client = Client(await hosts.network.host("client").connect(host.address))
-    return client, (await client.open(user=user))[0]
 
 
 def test_each_moment_counts_for_the_highest_purpose_whenever_marks_are_summed() -> None:

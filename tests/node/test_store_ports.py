@@ -9,7 +9,7 @@ from dsdb.node.store_ports import FRAME, RpcTransport
 from dsdb.raft.messages import Append, Entry, EntryKind, ReplicaId
 from dsdb.rpc import Peers, frames
 from dsdb.store.shared.messages import RaftEnvelope, StoreFrame
-from tests.rpc.test_rpc import ECHO, Ask, Server, run
+from tests.rpc.echo_service import ECHO, Ask, Server, run
 
 
 def test_appends_of_many_ranges_that_exceed_one_rpc_frame_arrive_in_several(monkeypatch: pytest.MonkeyPatch) -> None:

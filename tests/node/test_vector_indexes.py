@@ -10,7 +10,7 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.errors import Error
 from tests.differential.small_sizes import small_sizes
-from tests.node.test_edge_values import Nodes
+from tests.node.threaded_cluster import Nodes
 
 pytestmark = pytest.mark.long
 

@@ -7,7 +7,7 @@ import trio
 from dsdb.sql.types.builtin.transaction_ids import snapshot_of
 from tests.node.hosts import Hosts, simulate
 from tests.publishing.consumer import connect
-from tests.publishing.test_stream import Scene, on_a_node, refused, three_nodes
+from tests.publishing.scene import Scene, on_a_node, refused, three_nodes
 
 SEEN = "SELECT id FROM t ORDER BY id"
 

@@ -13,7 +13,7 @@ from dsdb.txn.transaction import ROOM_PER_WRITE, SPACED_WRITES_MAX
 from tests.node.hosts import Hosts, simulate
 from tests.publishing.consumer import Consumer, connect
 from tests.publishing.resuming_consumer import ResumingConsumer
-from tests.publishing.test_stream import Scene, on_a_node, three_nodes
+from tests.publishing.scene import Scene, on_a_node, three_nodes
 
 NOW = from_milliseconds(1_800_000_000_000)
 

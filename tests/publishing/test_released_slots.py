@@ -9,10 +9,10 @@ import pytest
 import trio
 
 from dsdb.cli.processes import NodeProcess
-from tests.cluster.test_mixed_versions import released_launcher, run
+from tests.cluster.released_nodes import released_launcher, run
 from tests.publishing.consumer import Connection, Consumer
 from tests.publishing.resuming_consumer import ResumingConsumer
-from tests.released.test_released import RELEASES
+from tests.released.releases import RELEASES
 
 FIRST_WITH_SLOTS = "96ead508"
 

@@ -1,6 +1,6 @@
 """The option truncate_as_delete, with which a subscriber of a partitioned table stays equal when single partitions are truncated."""
 
-from tests.publishing.test_stream import Scene, on_a_node
+from tests.publishing.scene import Scene, on_a_node
 
 SCHEMA = """
     CREATE TABLE t (id INT PRIMARY KEY) PARTITION BY RANGE (id);

@@ -28,8 +28,8 @@ import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.storage import formats
 from tests.faults.tenants import Tenants
+from tests.released.releases import RELEASES
 from tests.released.sources import source_of
-from tests.released.test_released import RELEASES
 
 PATIENCE_S = 120.0
 SLOW_S = 1.0

@@ -13,10 +13,8 @@ import pytest
 
 from dsdb.cli.processes import NodeProcess
 from tests.forked import EXPIRES_AT_RESTART
+from tests.released.releases import HERE, RELEASES, name_of
 
-HERE = Path(__file__).parent
-RELEASES = ("25b3505", "86c58855", "b55d6884", "96ead508", "bc673a44", "75e770a5")
-"""Oldest first."""
 PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))
 QUICK_STORES = ("25b3505/stores/one", "b55d6884/stores/embedded")
@@ -50,10 +48,6 @@ def run(*command: object, directory: Path | None = None, **variables: str) -> st
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
-
-
-def name_of(path: Path) -> str:
-    return path.relative_to(HERE).as_posix()
 
 
 @pytest.mark.long

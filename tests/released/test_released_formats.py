@@ -25,7 +25,7 @@ from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage import formats
-from tests.released.test_released import RELEASES, name_of
+from tests.released.releases import RELEASES, name_of
 from tests.sql.conformance import LocalDatabase
 
 HERE = Path(__file__).parent

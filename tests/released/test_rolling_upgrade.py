@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
+from tests.released.releases import RELEASES
 from tests.released.sources import ROOT
-from tests.released.test_released import RELEASES
 
 
 @pytest.mark.long

@@ -11,8 +11,8 @@ import trio
 
 from dsdb.rpc import NotSent, Peers, ReplyLost, send_queue
 from dsdb.rpc.send_queue import AnswerCarrier
-from tests.rpc.test_detours import A, B, three_nodes, until
-from tests.rpc.test_rpc import ECHO, TELL, Answer, Ask, TrioClock
+from tests.rpc.echo_service import ECHO, TELL, Answer, Ask, TrioClock
+from tests.rpc.three_peers import A, B, three_nodes, until
 from tests.sim import simulated_poller
 from tests.sim.network import Pipe
 from tests.sim.simulated_poller import PolledNetwork, SimEpoll

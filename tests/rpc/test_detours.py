@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing
 from pathlib import Path
 
 import pytest
@@ -10,44 +10,16 @@ import trio
 
 from dsdb.env import Address, SystemClock, TlsNetwork
 from dsdb.kv.ids import NodeId
-from dsdb.node.connections import ConnectionDispatcher
-from dsdb.rpc import NotSent, Peers, ReplyLost, RpcServer
+from dsdb.rpc import NotSent, Peers, ReplyLost
 from dsdb.rpc.frames import FrameKind, encode_frame
 from dsdb.rpc.routes import TUNNEL, RelayRequest, Route
 from dsdb.rpc.server import Hello
 from dsdb.tls.authority import Authority, Validity
 from dsdb.tls.credentials import NodeCredentials
-from tests.rpc.test_rpc import COUNT, ECHO, SLOW, SUM, TELL, Answer, Ask, Server, TrioClock
+from tests.rpc.echo_service import COUNT, ECHO, SLOW, SUM, TELL, Answer, Ask, Server, TrioClock
+from tests.rpc.three_peers import NODES, A, B, C, three_nodes, until
 from tests.sim.network import BREAKS, SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
-
-A, B, C = NODES = [NodeId(number) for number in (1, 2, 3)]
-
-
-@asynccontextmanager
-async def three_nodes(network_of: Callable, clock, credentials_of: Callable = lambda _: None) -> AsyncIterator[dict]:
-    """Yield the Peers, Server and RpcServer of each node."""
-    addresses, nodes, listeners = {}, {}, []
-
-    async def accept(dispatcher: ConnectionDispatcher, listener) -> None:
-        with suppress(trio.ClosedResourceError):
-            await dispatcher.accept(listener, nursery)
-
-    async with trio.open_nursery() as nursery:
-        for node_id in NODES:
-            server, network = Server(), network_of(node_id)
-            listeners.append(await network.listen(Address("127.0.0.1", 0)))
-            addresses[node_id] = listeners[-1].address
-            peers, rpc = Peers(network, clock, address_of=addresses.get, members=lambda: NODES), RpcServer(server.registry)
-            peers.hello, rpc.cluster_id, rpc.node_id = Hello("c", node_id), "c", node_id
-            peers.offer_relay(server.registry)
-            nursery.start_soon(accept, ConnectionDispatcher(rpc, None, credentials_of(node_id)), listeners[-1])
-            await nursery.start(peers.run)
-            nodes[node_id] = peers, server, rpc
-        yield nodes
-        nursery.cancel_scope.cancel()
-    for listener in listeners:
-        await listener.aclose()
 
 
 def simulated(body: Callable) -> None:
@@ -59,14 +31,6 @@ def simulated(body: Callable) -> None:
                 await body(network, nodes[A][0], nodes)
 
     run_in_simulated_time(main)
-
-
-async def until(condition: Callable[[], object]) -> float:
-    """Return the seconds until a condition holds."""
-    began = trio.current_time()
-    while not condition():  # noqa: ASYNC110 (no event to wait for)
-        await trio.sleep(0.01)
-    return trio.current_time() - began
 
 
 async def use_all_kinds(peers: Peers, server: Server) -> None:

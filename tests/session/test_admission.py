@@ -12,19 +12,19 @@ import pytest
 import trio
 
 from dsdb.session import admission, load_control, overload
-from dsdb.session.overload import Overload, Tenant
 from dsdb.session.console import ConsoleRequest, ConsoleText
+from dsdb.session.overload import Overload, Tenant
 from dsdb.session.web_client import WebClient
 from dsdb.sql.errors import QueryCanceledError, SqlError
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.statements import effects
 from dsdb.timeline import Purpose, spending
 from tests.node.hosts import Host, Hosts, simulate
-from tests.node.test_statement_times import connect, values
+from tests.node.protocol_clients import connect, values
 from tests.session.postgres_client import query
 from tests.sim.advisory_sessions import LockSession
 from tests.sim.simulated_time import event_heap
-from tests.sql.locks.test_advisory_locks import two_nodes
+from tests.sql.locks.waiting_sessions import two_nodes
 
 WORK = "SELECT pg_notify('work', '0.025')"
 BLOCK = f"BEGIN; {WORK}; {WORK}; COMMIT"

@@ -12,7 +12,6 @@ import pytest
 import trio
 import trio.testing
 from msgspec.structs import replace
-from test_sessions import HELLO, Client
 
 import dsdb
 from dsdb.env import Address, open_files
@@ -34,6 +33,7 @@ from dsdb.tls.authority import Authority, Validity
 from dsdb.tls.channel import TlsChannel
 from dsdb.tls.contexts import password_context
 from dsdb.tls.credentials import NodeCredentials
+from tests.session.native_client import HELLO, Client
 from tests.session.scripted import NoRoles, ScriptedExecutor
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")

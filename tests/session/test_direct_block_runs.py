@@ -5,7 +5,6 @@ import sys
 import pytest
 import trio
 import trio.testing
-from test_direct_runs import INSERT, READ, SessionSteps, in_scene
 
 from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.kv.requests import NodeCommitRequest
@@ -14,6 +13,7 @@ from dsdb.rpc import ReplyLost
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.timestamp import from_milliseconds
+from tests.session.direct_scene import INSERT, READ, SessionSteps, in_scene
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
 

@@ -9,8 +9,8 @@ import trio
 
 from dsdb.protocol.postgres.frames import message
 from tests.differential.postgres import run_postgres
+from tests.session.memory_gateway import Gateway, run_session, run_with
 from tests.session.postgres_client import SYNC, Client, bind, describe, execute, parse, query, text
-from tests.session.test_postgres_sessions import Gateway, run_session, run_with
 
 RUN = bind() + execute()
 ROWS = query("SELECT count(*) FROM t")

@@ -2,65 +2,20 @@
 
 import struct
 import threading
-from collections.abc import Awaitable, Callable
 from functools import partial
 
 import pyarrow as pa
 import pytest
 import trio
 import trio.testing
-from scripted import NoRoles
 
 from dsdb.protocol.postgres.frames import message
-from dsdb.session import SessionLimits, SessionServer
-from dsdb.session.accept import serve_client
 from dsdb.session.postgres.portals import slices_of
 from dsdb.sql.resources.worker_thread import THREADS_MAX, evaluate_in_thread
+from tests.session.memory_gateway import Gateway, run_session, run_with
 from tests.session.postgres_client import COPY_DONE, FLUSH, SYNC, Client, bind, describe, execute, parse, query, text
-from tests.sql.conformance import LocalDatabase
 
-PATIENCE_S = 60.0
 SLOW = "SELECT sum(a.g * b.g % 7) FROM generate_series(1, 300000) a(g), generate_series(1, 300000) b(g)"
-
-
-class Gateway:
-    """A session server, and ways to connect to it."""
-
-    def __init__(self, nursery: trio.Nursery, server: SessionServer) -> None:
-        self._nursery = nursery
-        self.server = server
-
-    def connect(self) -> Client:
-        near, far = trio.testing.memory_stream_pair()
-        self._nursery.start_soon(serve_client, self.server, far)
-        return Client(near)
-
-
-def run_with(test: Callable[[Gateway], Awaitable[None]], *, memory_bytes_max: int = 2 << 30) -> None:
-    async def main() -> None:
-        database = LocalDatabase()
-        await database.found()
-        with trio.fail_after(PATIENCE_S):
-            async with trio.open_nursery() as nursery:
-                limits = SessionLimits(
-                    linger_seconds=0.05, given_bytes_max=1 << 20, request_bytes_max=1 << 20, memory_bytes_max=memory_bytes_max
-                )
-                gateway = Gateway(nursery, SessionServer(database.executor, node_id=1, roles=NoRoles(), limits=limits))
-                await nursery.start(gateway.server.run)
-                await test(gateway)
-                nursery.cancel_scope.cancel()
-        database.close()
-
-    trio.run(main)
-
-
-def run_session(test: Callable[[Client], Awaitable[None]]) -> None:
-    async def opened(gateway: Gateway) -> None:
-        client = gateway.connect()
-        await client.open()
-        await test(client)
-
-    run_with(opened)
 
 
 def test_a_client_that_asks_for_encryption_goes_on_without_it() -> None:

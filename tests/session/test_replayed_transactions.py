@@ -8,11 +8,11 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 import trio
-from test_direct_runs import in_scene
 
 import dsdb
 from dsdb.node.http.metrics import metrics
 from dsdb.sql.session.context import execution
+from tests.session.direct_scene import in_scene
 
 TOUCH = "UPDATE shelves SET n = n + 1 WHERE id = 1"
 VISIT = "INSERT INTO visits (shelf) SELECT id FROM shelves WHERE id = 1"

@@ -10,28 +10,24 @@ import trio
 import trio.testing
 from scripted import NoRoles, ScriptedExecutor
 
-from dsdb.protocol.frames import SQL_MAGIC, FrameReader
+from dsdb.protocol.frames import SQL_MAGIC
 from dsdb.protocol.messages import (
     Batch,
     Bye,
     Cancel,
-    ClientMessage,
     Column,
     Complete,
     Credit,
     ErrorMessage,
     Execute,
-    Hello,
     Notice,
     Ping,
     Pong,
     Rows,
     Schema,
-    ServerMessage,
     TableEnd,
     TableInput,
     Welcome,
-    decode_server_message,
     encode_message,
 )
 from dsdb.session import SessionLimits, SessionServer
@@ -39,38 +35,11 @@ from dsdb.session.accept import serve_client
 from dsdb.session.link import Link
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import TEXT, TypeName
+from tests.session.native_client import HELLO, Client
 
-HELLO = Hello(user="u", database="d")
 INT = bytes([TypeName.INT])
 PATIENCE_S = 60.0
 """A limit far above the duration of any test, even on a busy machine."""
-
-
-class Client:
-    """The other end of a session."""
-
-    def __init__(self, stream: trio.abc.Stream) -> None:
-        self.stream = stream
-        self._reader = FrameReader(frame_bytes_max=1 << 30)
-        self._waiting: list[ServerMessage] = []
-
-    async def say(self, *messages: ClientMessage) -> None:
-        await self.stream.send_all(b"".join(map(encode_message, messages)))
-
-    async def hear(self) -> Any:
-        while not self._waiting:
-            data = await self.stream.receive_some(65536)
-            if not data:
-                return None
-            self._waiting += [decode_server_message(frame) for frame in self._reader.receive(bytes(data))]
-        return self._waiting.pop(0)
-
-    async def open(self) -> Welcome:
-        await self.stream.send_all(SQL_MAGIC)
-        await self.say(HELLO)
-        welcome = await self.hear()
-        assert isinstance(welcome, Welcome), welcome
-        return welcome
 
 
 class Gateway:

@@ -34,12 +34,12 @@ from tests.sim import (
     node_mutants,
     notify_mutants,
     protocol_mutants,
+    raft_mutants,
     read_mutants,
     replay_mutants,
     row_cache_mutants,
     schema_mutants,
     sequence_mutants,
-    test_raft_sim,
 )
 from tests.sim.raft_checker import Violation
 from tests.sim.raft_sim import simulate
@@ -68,7 +68,7 @@ class Planted:
 
 def planted(first: int = 1) -> Iterator[Planted]:
     """List the faults of all simulators.  first: the seed at which searches begin, except those in Raft, which have their own."""
-    for rules in test_raft_sim.MUTANTS:
+    for rules in raft_mutants.MUTANTS:
         yield Planted(f"raft: {rules.name}", rules.does, lambda limit_s, rules=rules: _find(rules, limit_s), _run_raft)  # type: ignore[misc]
     for mutant in (
         *protocol_mutants.MUTANTS,
@@ -97,16 +97,16 @@ def _name(plant: Callable[..., None]) -> str:
 
 
 def _run_raft(seed: int) -> None:
-    simulate(seed, test_raft_sim.SECONDS)
+    simulate(seed, raft_mutants.SECONDS)
 
 
-def _find(mutant: test_raft_sim.Mutant, limit_s: float) -> Found | None:
+def _find(mutant: raft_mutants.Mutant, limit_s: float) -> Found | None:
     end = time.process_time() + limit_s
     for seed in range(mutant.seed, mutant.seed + RAFT_SEEDS):
         if time.process_time() > end:
             break
         try:
-            simulate(seed, test_raft_sim.SECONDS, mutant.rules)
+            simulate(seed, raft_mutants.SECONDS, mutant.rules)
         except Violation as error:
             return seed, error
     return None

@@ -1,7 +1,7 @@
 """Whole nodes in simulated time, with a fixed round-trip time between them.  Work and disks take no time."""
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 import trio
 
@@ -10,14 +10,19 @@ from dsdb.env import Address, InlineDisk
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
+from dsdb.sql.errors import SqlError
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.engine.memory import MemoryEngine
 from tests.sim.network import SimClock, SimNetwork
+from tests.sim.simulated_time import run_in_simulated_time
 
 NODES = (1, 2, 3)
+ROUND_TRIP_MS = 30
+FAR = 3
+"""A node without leases."""
 
 
 class SlowCluster:
@@ -85,3 +90,31 @@ class Session:
             if result.batches is not None:
                 rows = [row async for batch in result.batches for row in rows_of_batch(batch, result.columns)]
         return rows
+
+
+def on_cluster(scenario: Callable[[SlowCluster], Awaitable[None]]) -> None:
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            cluster = SlowCluster()
+            await cluster.start(nursery)
+            await scenario(cluster)
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main)
+
+
+async def round_trips(session: Session, *statements: str) -> int:
+    """Count the round trips of statements, after the clean-ups of earlier ones."""
+    await trio.sleep(0.15)
+    began = trio.current_time()
+    await session.execute(*statements)
+    return round((trio.current_time() - began) * 1000 / ROUND_TRIP_MS)
+
+
+async def outcome(session: Session, *statements: str) -> str:
+    try:
+        await session.execute(*statements)
+    except SqlError as error:
+        await session.execute("ROLLBACK")
+        return error.sqlstate
+    return "ok"

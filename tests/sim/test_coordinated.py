@@ -12,7 +12,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.txn import TransactionFactory
 from tests.checkers.history import Violation
-from tests.coordinator.test_transient_stores import a_live_quorum_is_enough
+from tests.coordinator.planner_mutants import a_live_quorum_is_enough
 from tests.sim import protocol_coordinated
 from tests.sim.protocol_coordinated import DEATH, EMPTYING, RETIRING, SINGLE, VISITS
 from tests.sim.protocol_members import Members, newest

@@ -12,8 +12,9 @@ from dsdb.env import Address
 from dsdb.jobs.cron_jobs import _Run
 from dsdb.sql.catalog.jobs.claims import Claim, Heartbeat
 from dsdb.sql.ports.cluster import PIDS_OF_NODE
-from tests.jobs.test_row_ttl import run
+from tests.jobs.one_node import run
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.sim.planting import nothing
 from tests.sim.simulated_time import freezer
 
 SETUP = """CREATE EXTENSION pg_cron; CREATE USER ann; GRANT USAGE ON SCHEMA cron TO ann;
@@ -86,10 +87,6 @@ def violations(fault: str, seed: int = 2, delay_s: float = 1.0) -> list[str]:
 
     simulate(body, seed)
     return found
-
-
-async def nothing(*_: object) -> None:
-    """Stand in for a step that a mutant leaves out."""
 
 
 @pytest.mark.long

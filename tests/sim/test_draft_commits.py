@@ -6,9 +6,7 @@ import trio
 from dsdb.sql.catalog import leases
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.node_lease import PROMISE_S
-from tests.sim.slow_cluster import SlowCluster
-from tests.sim.test_exclusions import outcome
-from tests.sim.test_slow_links import on_cluster
+from tests.sim.slow_cluster import SlowCluster, on_cluster, outcome
 
 WORK = (
     "DROP SCHEMA IF EXISTS s CASCADE",

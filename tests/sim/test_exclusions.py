@@ -7,11 +7,9 @@ from itertools import count
 import pytest
 import trio
 
-from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.writes.exclusions import FEW_ROWS_MAX
 from tests.sim import exclusion_sim
-from tests.sim.slow_cluster import Session, SlowCluster
-from tests.sim.test_slow_links import on_cluster
+from tests.sim.slow_cluster import SlowCluster, on_cluster, outcome
 
 TABLE = "CREATE TABLE {} (room int, during tsrange, EXCLUDE USING gist (room WITH =, during WITH &&) {})"
 OPEN_S = 1.0
@@ -20,15 +18,6 @@ OPEN_S = 1.0
 
 def booking(room: int, since: str, until: str, table: str = "b") -> str:
     return f"INSERT INTO {table} VALUES ({room}, '[2030-01-01 {since}, 2030-01-01 {until})')"
-
-
-async def outcome(session: Session, *statements: str) -> str:
-    try:
-        await session.execute(*statements)
-    except SqlError as error:
-        await session.execute("ROLLBACK")
-        return error.sqlstate
-    return "ok"
 
 
 def replays(cluster: SlowCluster) -> int:

@@ -3,9 +3,7 @@
 import pytest
 import trio
 
-from tests.sim.slow_cluster import SlowCluster
-from tests.sim.test_exclusions import outcome
-from tests.sim.test_slow_links import on_cluster
+from tests.sim.slow_cluster import SlowCluster, on_cluster, outcome
 
 TAKE = "SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED"
 

@@ -1,9 +1,5 @@
 """Short runs of the simulation of whole nodes.  `make mutants` checks that it finds planted faults."""
 
-import logging
-from collections import Counter
-from collections.abc import Iterator
-
 import pytest
 import trio
 
@@ -11,16 +7,17 @@ from dsdb.env import Address
 from tests.node.hosts import Host, Hosts, has_replicas, until
 from tests.node.hosts import simulate as on_hosts
 from tests.sim.node_clients import STATEMENT_S, execute
+from tests.sim.node_runs import FAULTS, quiet, simulate_until
 from tests.sim.node_sim import simulate
 from tests.sim.sql_clients import Session
 
-FAULTS = ("crash", "resets", "transfer", "split", "storm")
+__all__ = ["quiet"]
+
 SETS = dict.fromkeys(("append acknowledged", "increment acknowledged", "insert acknowledged", "txn: parallel_commits"), 20) | {
     "lists changed": 10
 }
 TRANSFERS = dict.fromkeys(("money moved", "pairs", "rows inserted", "rows scanned"), 10)
 """Events of two groups of clients, with the least number to see."""
-SEEDS_MAX = 15
 SCHEMA_EVENTS = {
     "rare: node of a schema change died": 1,
     "rare: schema change taken over": 1,
@@ -30,24 +27,6 @@ SCHEMA_EVENTS = {
     "schema: indexes checked": 1,
     "schema: rows written in a block": 1,
 }
-
-
-@pytest.fixture(autouse=True)
-def quiet() -> Iterator[None]:
-    """Hide the log lines of nodes that die."""
-    logging.disable(logging.CRITICAL)
-    yield
-    logging.disable(logging.NOTSET)
-
-
-def simulate_until(wanted: dict[str, int], first: int, seconds: float, faults: tuple[str, ...], clients: tuple[str, ...]) -> None:
-    """Run seeds until all wanted events have happened often enough: any change of the product moves them to other seeds."""
-    events: Counter[str] = Counter()
-    for seed in range(first, first + SEEDS_MAX):
-        simulate(seed, seconds, faults, clients=clients, events=events)
-        if all(events[kind] >= least for kind, least in wanted.items()):
-            return
-    raise AssertionError(f"seen too seldom: {[(kind, events[kind]) for kind, least in wanted.items() if events[kind] < least]}")
 
 
 def test_properties_hold_under_faults() -> None:

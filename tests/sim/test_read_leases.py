@@ -14,8 +14,7 @@ from dsdb.store.leases import read_leases
 from dsdb.txn.range_reads import RangeReads
 from tests.sim import read_sim
 from tests.sim.simulated_time import run_in_simulated_time
-from tests.sim.slow_cluster import Session, SlowCluster
-from tests.sim.test_slow_links import ROUND_TRIP_MS, on_cluster, round_trips
+from tests.sim.slow_cluster import ROUND_TRIP_MS, Session, SlowCluster, on_cluster, round_trips
 
 TABLES = "rates", "orders"
 READ, WRITE = "SELECT v FROM rates WHERE id = 1", "UPDATE rates SET v = v + 1 WHERE id = 1"

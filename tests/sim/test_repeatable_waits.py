@@ -3,9 +3,7 @@
 import pytest
 import trio
 
-from tests.sim.slow_cluster import SlowCluster
-from tests.sim.test_exclusions import outcome
-from tests.sim.test_slow_links import on_cluster
+from tests.sim.slow_cluster import SlowCluster, on_cluster, outcome
 
 BEGIN = ("SET isolation_mode = postgres", "BEGIN ISOLATION LEVEL REPEATABLE READ")
 FIRST, SECOND = "UPDATE t SET n = n + 1 WHERE id = 1", "UPDATE t SET n = n + 1 WHERE id = 2"

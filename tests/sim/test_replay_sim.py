@@ -5,10 +5,10 @@ import trio
 
 from dsdb.sql.errors import SerializationError
 from tests.sim.node_clients import Model
+from tests.sim.node_runs import FAULTS, quiet, simulate_until
 from tests.sim.node_sim import Simulation, simulate
 from tests.sim.replay_clients import TICKETS
 from tests.sim.sql_clients import Session
-from tests.sim.test_node_sim import FAULTS, quiet, simulate_until
 
 __all__ = ["quiet"]
 

@@ -11,8 +11,7 @@ from bench.scale_out.by_hand import place, without_moves
 from bench.scale_out.counts import REQUESTS, counting, kinds_of
 from bench.scale_out.load import POSTGRES_MODE
 from dsdb.sql.errors import UniqueViolationError
-from tests.sim.slow_cluster import Session, SlowCluster
-from tests.sim.test_slow_links import ROUND_TRIP_MS, on_cluster, round_trips
+from tests.sim.slow_cluster import ROUND_TRIP_MS, Session, SlowCluster, on_cluster, round_trips
 
 TABLES = (
     "CREATE TABLE orders (id int PRIMARY KEY, total int)",

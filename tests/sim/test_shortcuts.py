@@ -13,8 +13,7 @@ from dsdb.store.leases import read_leases
 from tests.sim import read_sim
 from tests.sim.random_switches import random_switches
 from tests.sim.simulated_time import run_in_simulated_time
-from tests.sim.slow_cluster import SlowCluster
-from tests.sim.test_slow_links import ROUND_TRIP_MS, round_trips
+from tests.sim.slow_cluster import ROUND_TRIP_MS, SlowCluster, round_trips
 
 pytestmark = pytest.mark.long
 

@@ -3,7 +3,6 @@
 `python -m bench.links` measures the same statements with processes.  A change that lowers a number here is welcome: write it down.
 """
 
-from collections.abc import Awaitable, Callable
 from itertools import count, islice
 from unittest import mock
 
@@ -11,13 +10,11 @@ import pytest
 import trio
 
 from bench.links.statements import KINDS, LAYOUTS, SERIALIZABLE, filled, set_up
+from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.txn.transaction import KvTransaction
-from tests.sim.simulated_time import run_in_simulated_time
-from tests.sim.slow_cluster import NODES, Session, SlowCluster
+from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.slow_cluster import FAR, NODES, ROUND_TRIP_MS, Session, SlowCluster, on_cluster, round_trips
 
-ROUND_TRIP_MS = 30
-FAR = 3
-"""A node without leases."""
 MOST = {
     "point read": ((0, 0, 1, 1), (0, 0, 1, 1)),
     "read by index": ((0, 0, 1, 1), (0, 0, 1, 1)),
@@ -47,25 +44,6 @@ MOST = {
     "CREATE INDEX": ((4, 13, 13, 13),),
 }
 """Round trips in each of LAYOUTS: under SERIALIZABLE, then under READ COMMITTED."""
-
-
-def on_cluster(scenario: Callable[[SlowCluster], Awaitable[None]]) -> None:
-    async def main() -> None:
-        async with trio.open_nursery() as nursery:
-            cluster = SlowCluster()
-            await cluster.start(nursery)
-            await scenario(cluster)
-            nursery.cancel_scope.cancel()
-
-    run_in_simulated_time(main)
-
-
-async def round_trips(session: Session, *statements: str) -> int:
-    """Count the round trips of statements, after the clean-ups of earlier ones."""
-    await trio.sleep(0.15)
-    began = trio.current_time()
-    await session.execute(*statements)
-    return round((trio.current_time() - began) * 1000 / ROUND_TRIP_MS)
 
 
 async def make_five_ranges(cluster: SlowCluster, round_trip_ms: int = ROUND_TRIP_MS) -> None:
@@ -187,3 +165,9 @@ def test_flushed_commits_share_the_lease_on_the_catalogue() -> None:
                 assert min([await round_trips(session, *statements) for _ in range(2)]) <= 8
 
     on_cluster(scenario)
+
+
+@undoes_a_fix
+def test_planted_each_flushed_commit_renews_the_catalogue_lease() -> None:
+    plant = undo(CatalogLeases.covers_long_commit, "return left", "return False and left")
+    check_guard(plant, test_flushed_commits_share_the_lease_on_the_catalogue)

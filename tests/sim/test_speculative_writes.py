@@ -23,8 +23,7 @@ from dsdb.store.requests.speculative_reads import SpeculativeReads
 from dsdb.store.shared.commit_watches import CommitWatch, CommitWatches
 from dsdb.store.state.commands import PrewriteCommand, StageCommand
 from dsdb.txn.commit.committer import Committer
-from tests.sim.slow_cluster import NODES, Session, SlowCluster
-from tests.sim.test_slow_links import FAR, ROUND_TRIP_MS, on_cluster, round_trips
+from tests.sim.slow_cluster import FAR, NODES, ROUND_TRIP_MS, Session, SlowCluster, on_cluster, round_trips
 
 SCHEMA = (
     "CREATE TABLE t (id INT PRIMARY KEY, v INT CHECK (v >= 0))",

@@ -11,6 +11,9 @@ from typing import Any, NamedTuple
 
 import pyarrow as pa
 
+import dsdb
+from dsdb.driver.connection import Connection
+
 NUMBERS = 60
 KEYS: tuple[tuple[dict[str, tuple[str, str]], str], ...] = (
     ({"k": ("int", "{}")}, "(k)"),
@@ -231,3 +234,12 @@ class RandomChanges:
             "DELETE FROM children WHERE n % 2 = 0",
         )
         return Statement(self.random.choice(statements))
+
+
+def outcome(session: Connection, statement: Statement) -> tuple[list[str], int] | str:
+    try:
+        cursor = session.execute(statement.sql, statement.parameters)
+        rows = list(map(repr, cursor.fetchall())) if cursor.description else []
+    except dsdb.DatabaseError as error:
+        return error.sqlstate
+    return rows if statement.is_ordered else sorted(rows), cursor.rowcount

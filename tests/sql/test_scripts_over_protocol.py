@@ -17,7 +17,7 @@ from dsdb.sql.parse.tokenizer import split_statements, tokenize
 from dsdb.sql.text.dialects import DIALECT_HINT
 from tests.node.hosts import Host, Hosts, simulate
 from tests.session.postgres_client import SYNC, Client, bind, describe, execute, parse, text
-from tests.sql.test_statement_scripts import SCRIPTS
+from tests.sql.golden_scripts import SCRIPTS
 
 SAMPLE = frozenset({"sequences_are_altered", "sessions_have_settings"})
 CHOSEN = [path for path in SCRIPTS if os.environ.get("DSDB_ALL_SCRIPTS") or path.stem in SAMPLE]

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, Datum, Interval, Kind
 from dsdb.storage.encoding.composite_codec import ValueShape
 from dsdb.storage.encoding.row_arrow import LayoutColumn
+from dsdb.storage.encoding.row_codec import RowLayout
 
 D = decimal.Decimal
 unhurried = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -133,3 +134,10 @@ def column_datums(column: LayoutColumn) -> st.SearchStrategy[Any]:
         case kind:
             values = KEY_DATUMS[kind]
     return st.none() | values
+
+
+@st.composite
+def layouts(draw: st.DrawFn, layout_id: int = 7, first_column_id: int = 1, most: int = 10) -> RowLayout:
+    shapes = draw(st.lists(COLUMN_SHAPES, max_size=most))
+    columns = tuple(LayoutColumn(column_id=first_column_id + position, **shape) for position, shape in enumerate(shapes))
+    return RowLayout(layout_id=layout_id, columns=columns)

@@ -32,16 +32,16 @@ from dsdb.storage.encoding.references import REFERENCES, decode_references, deta
 from dsdb.storage.encoding.row_codec import codec_for, decode_batches
 from dsdb.storage.timestamp import Timestamp
 from tests.checkers.large_values import check_large_values, stored_names
-from tests.store.maintenance import test_folding
-from tests.store.maintenance.test_folding import LAYOUT, TABLE, TABLES, Known, key
-from tests.store.range_changes.test_merges import RIGHT, attempt_of, freeze
+from tests.store.maintenance.folded_table import CONFIG as FOLDING_CONFIG
+from tests.store.maintenance.folded_table import LAYOUT, TABLE, TABLES, Known, key
+from tests.store.range_changes.merge_steps import RIGHT, attempt_of, freeze
 from tests.store.store_cluster import Cluster, simulate
-from tests.store.transactions.test_flushes import begin, commit, lay, resolve, roll_back
+from tests.store.transactions.flush_requests import begin, commit, lay, resolve, roll_back
 from tests.store.txn_desk import TxnDesk
 
 KEYS = [key(number) for number in range(8)]
 TEXTS = (None, "short", *[letter * 200 for letter in "abc"], random.Random(0).randbytes(100).hex())
-CONFIG = msgspec.structs.replace(test_folding.CONFIG, garbage_chunk_rows=12, fold_block_rows=4, fold_versions_min=3)
+CONFIG = msgspec.structs.replace(FOLDING_CONFIG, garbage_chunk_rows=12, fold_block_rows=4, fold_versions_min=3)
 FILES = msgspec.structs.replace(CONFIG, snapshot_chunk_bytes=100, snapshot_file_bytes_min=1, log_bytes_max=500)
 
 Rows = Mapping[bytes, bytes | None]

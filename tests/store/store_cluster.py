@@ -32,6 +32,7 @@ from tests.sim.simulated_time import run_in_simulated_time
 
 T = TypeVar("T")
 NEVER = 1e9
+TABLES = RangeId(2)
 
 
 class MockedClock:
@@ -400,3 +401,7 @@ def simulate(count: int, body: Callable[[Cluster], Awaitable[None]], *, seed: in
             nursery.cancel_scope.cancel()
 
     run_in_simulated_time(main, seed=seed)
+
+
+def key(number: int) -> bytes:
+    return b"\x10%08d" % number

@@ -8,7 +8,7 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.raft.messages import Append
 from dsdb.store import StoreConfig, StoreFrame
-from tests.store.snapshots.test_snapshots import TABLES, key
+from tests.store.snapshots.transfers import TABLES, key
 from tests.store.store_cluster import Cluster, simulate
 
 THIRD, RANGES, VALUE = StoreId(3), 12, bytes(20_000)

@@ -16,8 +16,8 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError, DiskFullError, StorageError, WriteStallError
 from dsdb.store import SnapshotHeader, TransportError
 from dsdb.store.state.stored_state import ReplicaKeys
-from tests.store.maintenance.test_folding import CONFIG, RESTED_S, TABLES, Known, blocks_on, key, row
-from tests.store.snapshots.test_snapshots import SMALL, Meddler, become_alike
+from tests.store.maintenance.folded_table import CONFIG, RESTED_S, TABLES, Known, blocks_on, key, row
+from tests.store.snapshots.transfers import SMALL, Meddler, become_alike
 from tests.store.store_cluster import Cluster, simulate
 
 FULL, BUSY = DiskFullError("no space"), WriteStallError("busy")

@@ -22,13 +22,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.versions import View
 from dsdb.store import StoreConfig
-from tests.store.store_cluster import Cluster, simulate
-
-TABLES = RangeId(2)
-
-
-def key(number: int) -> bytes:
-    return b"\x10%08d" % number
+from tests.store.store_cluster import TABLES, Cluster, key, simulate
 
 
 def test_replicas_are_added_by_snapshot_and_follow_the_log() -> None:

@@ -13,7 +13,7 @@ from dsdb.store.maintenance import range_checksum
 from dsdb.store.maintenance.range_checksum import checksum, read_through
 from dsdb.store.requests import intent_request_server
 from dsdb.store.state.stored_state import ReplicaKeys
-from tests.store.transactions.test_block_intents import FIRST, laid
+from tests.store.transactions.block_requests import FIRST, laid
 from tests.store.txn_desk import BORDER, LEFT, A, B, C, TxnDesk, on_two_ranges
 
 ROWS = {A: b"1", B: b"22", C: b"333"}

@@ -23,10 +23,10 @@ from dsdb.store.requests import removals
 from tests.checkers.large_values import check_large_values, stored_names
 from tests.sim import large_value_mutants
 from tests.store.large_value_model import KEYS, detached, plain, run_model
-from tests.store.maintenance.test_consistency import problems
-from tests.store.maintenance.test_folding import TABLE, TABLES
+from tests.store.maintenance.damaged_replicas import problems
+from tests.store.maintenance.folded_table import TABLE, TABLES
 from tests.store.store_cluster import Cluster, simulate
-from tests.store.transactions.test_blocks_among_rows import refused
+from tests.store.transactions.block_requests import refused
 
 KEY, TEXT = KEYS[0], random.Random(1).randbytes(10_000).hex()
 ROW = detached(KEY, plain(1, TEXT))

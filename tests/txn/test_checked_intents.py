@@ -7,8 +7,7 @@ from bench.scale_out.counts import REQUESTS, counting, kinds_of
 from dsdb.sql.ports.transactions import Isolation, KeyExistsError, TransactionRetryError
 from dsdb.storage.keys import index_prefix
 from dsdb.txn import KvTransaction
-from tests.sim.slow_cluster import SlowCluster
-from tests.sim.test_slow_links import on_cluster
+from tests.sim.slow_cluster import SlowCluster, on_cluster
 
 PREFIX = index_prefix(100, 1000, 1)
 KEYS = [PREFIX + name for name in (b"a", b"b", b"c", b"d")]

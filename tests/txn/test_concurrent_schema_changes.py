@@ -6,7 +6,7 @@ import trio
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sim.rare_events import _in_the_loop
-from tests.txn.test_large_transactions import Cluster, on_nodes
+from tests.txn.three_ranges import Cluster, on_nodes
 
 SESSIONS = 4
 MIGRATIONS = (

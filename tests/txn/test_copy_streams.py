@@ -19,7 +19,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT
 from tests.sim.rare_events import _in_the_loop
-from tests.txn.test_large_transactions import Cluster, on_nodes
+from tests.txn.three_ranges import Cluster, on_nodes
 
 ROWS = 512
 """Rows of one COPY."""

@@ -12,9 +12,11 @@ from dsdb.kv.ids import NodeId
 from dsdb.rpc import Peers
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.wait_graph import Blockers, WaitGraph, session_party
+from dsdb.store.transactions.lock_waits import LockWaits
 from dsdb.txn.locking.deadlocks import DeadlockDetector, WaitsRequest
-from tests.txn import test_large_transactions as clusters
-from tests.txn.test_filtered_reads import TABLES, Sessions
+from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.txn import three_ranges
+from tests.txn.filtered_tables import TABLES, Sessions
 
 NODES = [NodeId(number) for number in (1, 2, 3)]
 
@@ -166,7 +168,7 @@ def test_real_locks_are_searched_with_slow_messages(delay_s: float, monkeypatch:
         await trio.sleep(delay_s)
         return reply
 
-    async def body(cluster: clusters.Cluster) -> None:
+    async def body(cluster: three_ranges.Cluster) -> None:
         sessions, outcomes = Sessions(cluster), []
         await sessions.all("a", TABLES[0])
         await sessions.fill("t")
@@ -187,4 +189,14 @@ def test_real_locks_are_searched_with_slow_messages(delay_s: float, monkeypatch:
 
     monkeypatch.setattr(WaitGraph, "_reachable", lambda *_: [])  # as if the rows had different leaseholders
     monkeypatch.setattr(DeadlockDetector, "serve", serve_slowly)
-    clusters.on_nodes(body)
+    three_ranges.on_nodes(body)
+
+
+@undoes_a_fix
+def test_planted_a_deadlock_across_a_slow_link_is_not_found() -> None:
+    def slow_deadlock() -> None:
+        with pytest.MonkeyPatch.context() as patch:
+            test_real_locks_are_searched_with_slow_messages(0.3, patch)
+
+    plant = undo(LockWaits.wait_granted, "if has_changed or", "if True or")
+    check_guard(plant, slow_deadlock)

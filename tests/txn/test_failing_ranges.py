@@ -32,21 +32,15 @@ from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.deadlocks import WaitsRequest
 from dsdb.txn.read_spans import spans_of_keys
 from tests.node.hosts import Host, Hosts, simulate
+from tests.node.small_clusters import cluster as start_nodes
+from tests.node.small_clusters import on_one_node
 from tests.sim.advisory_sessions import open_session
-from tests.store.transactions.test_block_intents import LAYOUT
+from tests.store.transactions.block_requests import LAYOUT
 from tests.txn.directed import A, B, C, D, World, run
-from tests.txn.test_large_transactions import ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write  # noqa: F401 (a fixture)
-from tests.txn.test_notifications import cluster as start_nodes
+from tests.txn.three_ranges import ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write  # noqa: F401 (a fixture)
 
 ALL = Span(A, D + b"z")
 TABLES = RangeId(2)
-
-
-def on_one_node(body: Callable[[Host], Awaitable[None]]) -> None:
-    async def start(hosts: Hosts) -> None:
-        await body(*await start_nodes(hosts, 1))
-
-    simulate(start)
 
 
 async def changed_keys(txn: KvTransaction, span: Span, after: int, until: int) -> list[bytes]:

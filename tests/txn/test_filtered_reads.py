@@ -13,19 +13,10 @@ from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.sql.statements.transactions import replay
 from dsdb.store.evaluation import changed_rows
 from dsdb.txn.block_writer import BlockWriter
-from tests.differential.test_interleavings import Nodes
 from tests.sim.rare_events import _in_the_loop
-from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.filtered_tables import TABLES, Sessions
+from tests.txn.three_ranges import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
-TABLES = (
-    "CREATE TABLE t (id int PRIMARY KEY, kind int, n int)",
-    "ALTER TABLE t SPLIT AT VALUES (15)",
-    "CREATE TABLE p (id int PRIMARY KEY, kind int, n int) PARTITION BY RANGE (id)",
-    "CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (15)",
-    "CREATE TABLE p2 (n int, kind int, id int PRIMARY KEY)",
-    "ALTER TABLE p ATTACH PARTITION p2 FOR VALUES FROM (15) TO (99)",
-    "CREATE FUNCTION most() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT max(n) FROM t); END'",
-)
 ODD = "UPDATE {} SET n = n + 1 WHERE kind = 1"
 CASES = (
     ("t", ODD, "UPDATE t SET n = 7 WHERE id = 20", False),
@@ -51,22 +42,6 @@ def few_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 2)
     monkeypatch.setattr(changed_rows, "CHANGES_MAX", 6)
     monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
-
-
-class Sessions(Nodes):
-    def __init__(self, cluster: Cluster) -> None:
-        super().__init__(cluster)
-        for pid, (_, state) in enumerate(self._sessions.values(), 1):
-            state.locks.pid = pid
-
-    async def all(self, session: str, *statements: str) -> str:
-        for text in statements:
-            outcome = await self.run(session, text)
-            assert not (len(outcome) == 5 and outcome[:2].isdigit() and " " not in outcome), (text, outcome)
-        return outcome
-
-    async def fill(self, table: str) -> None:
-        await self.all("a", f"DELETE FROM {table}", f"INSERT INTO {table} SELECT i, i % 2, 0 FROM generate_series(1, 30) i")
 
 
 def blocks_laid(cluster: Cluster) -> int:

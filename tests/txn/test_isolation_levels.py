@@ -1,8 +1,5 @@
 """READ COMMITTED, REPEATABLE READ and existence checks on whole nodes: what each reads, and what fails its commit (rules 36 to 38)."""
 
-import contextlib
-from collections.abc import AsyncIterator, Iterable
-
 import pytest
 
 from dsdb.kv.ids import RangeId
@@ -10,49 +7,26 @@ from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, StatementRetryError, TransactionRetryError
 from dsdb.storage.keys import Span
-from dsdb.txn import KvTransaction
 from dsdb.txn.isolation import read_set
-from tests.txn.test_large_transactions import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.rival_writes import (
+    ABSENT,
+    NEAR_A,
+    READ_COMMITTED,
+    REPEATABLE_READ,
+    SERIALIZABLE,
+    UNUSED,
+    A,
+    B,
+    C,
+    change,
+    commits,
+    fresh,
+    lose_locks,
+)
+from tests.txn.three_ranges import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
-SERIALIZABLE, REPEATABLE_READ, READ_COMMITTED = Isolation
 WEAK = (REPEATABLE_READ, READ_COMMITTED)
-A, NEAR_A, B, C = ROWS[0], ROWS[1], ROWS[len(ROWS) // 2], ROWS[-1]
-"""A, B and C lie in three ranges."""
-UNUSED, ABSENT = ROWS[2:4]
 AROUND_ABSENT = Span(ABSENT, ROWS[4])
-
-
-async def change(cluster: Cluster, keys: Iterable[bytes], value: bytes | None = b"other") -> None:
-    txn = cluster.begin(1)
-    for key in keys:
-        txn.delete(key) if value is None else txn.put(key, value)
-    await txn.commit()
-
-
-async def lose_locks(txn: KvTransaction) -> None:
-    """Release the locks behind the transaction's back, as a failed node does."""
-    txn._own_locks().end()
-
-
-@contextlib.asynccontextmanager
-async def fresh(cluster: Cluster, level: Isolation) -> AsyncIterator[KvTransaction]:
-    """Reset the rows, and begin a transaction."""
-    await change(cluster, [A, NEAR_A, B, C], b"old")
-    await change(cluster, [ABSENT], None)
-    txn = cluster.begin()
-    txn.set_isolation(level)
-    yield txn
-    await txn.rollback()
-
-
-async def commits(cluster: Cluster, txn: KvTransaction) -> bool:
-    """Commit after a read of others, so that the transaction cannot take its place before their earlier writes."""
-    await cluster.begin(2).get([A, NEAR_A, B, C])
-    try:
-        await txn.commit()
-    except TransactionRetryError:
-        return False
-    return True
 
 
 async def snapshots(cluster: Cluster) -> None:

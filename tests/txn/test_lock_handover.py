@@ -12,9 +12,9 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.lock_requests import PASSED_KEYS_MAX
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, LockStrength, RowLockedError, RowWait
-from tests.txn.test_isolation_levels import C, change
-from tests.txn.test_large_transactions import ROWS, duckdb_in_the_loop  # noqa: F401 (a fixture)
-from tests.txn.test_node_commits import GATEWAY, LEASEHOLDER, ORACLE, move, placed
+from tests.txn.rival_writes import C, change
+from tests.txn.separate_roles import GATEWAY, LEASEHOLDER, ORACLE, move, placed
+from tests.txn.three_ranges import ROWS, duckdb_in_the_loop  # noqa: F401 (a fixture)
 
 KEYS = sorted(ROWS)[1:4]
 

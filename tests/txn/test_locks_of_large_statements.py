@@ -15,10 +15,10 @@ from dsdb.store.requests import locks
 from dsdb.txn import KvTransaction
 from dsdb.txn.isolation import validation
 from dsdb.txn.locking import row_locks
-from tests.differential.test_interleavings import Nodes
+from tests.differential.simulated_sessions import Nodes
 from tests.sim.rare_events import _in_the_loop
-from tests.txn.test_isolation_levels import change, commits, lose_locks
-from tests.txn.test_large_transactions import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.rival_writes import change, commits, lose_locks
+from tests.txn.three_ranges import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 MANY, BETWEEN = ROWS[::2], ROWS[1::2]
 PACKED = MANY[3]

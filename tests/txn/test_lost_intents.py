@@ -12,7 +12,7 @@ from dsdb.sql.ports.transactions import LockStrength, RowWait, TransactionRetryE
 from dsdb.store.transactions.conflicts import MergedPushes
 from dsdb.txn import KvTransaction
 from dsdb.txn.flushing import TRUSTED_S, FlushedWrites
-from tests.txn.test_large_transactions import ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write  # noqa: F401 (a fixture)
+from tests.txn.three_ranges import ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write  # noqa: F401 (a fixture)
 
 DELETED, WRITTEN = ROWS[:2], ROWS[2:]
 

@@ -18,9 +18,9 @@ from dsdb.kv.intent_requests import PrewriteRequest, RecordReply, StageRequest
 from dsdb.kv.requests import BumpReply, CommitRequest, NodeCommitRequest, OutcomeReply, SplitRequest
 from dsdb.rpc import ReplyLost
 from dsdb.sql.ports.transactions import AmbiguousCommitError, CommitDisturbedError, Isolation
-from tests.txn.test_isolation_levels import A, B, C
-from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop  # noqa: F401 (a fixture)
-from tests.txn.test_node_commits import GATEWAY, LEASEHOLDER, ORACLE, move, placed
+from tests.txn.rival_writes import A, B, C
+from tests.txn.separate_roles import GATEWAY, LEASEHOLDER, ORACLE, move, placed
+from tests.txn.three_ranges import Cluster, duckdb_in_the_loop  # noqa: F401 (a fixture)
 
 ROUTES = {
     "range": (CommitRequest, "az"),

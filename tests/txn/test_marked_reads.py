@@ -15,9 +15,9 @@ from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.versions import own_write
 from dsdb.store.requests.local_reads import LocalReads
 from dsdb.txn import KvTransaction
-from tests.flow.test_listed_keys import LAYOUT, encode
+from tests.flow.integer_rows import LAYOUT, encode
 from tests.seeds import counts
-from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.three_ranges import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 KEYS = [TABLE_PREFIX + bytes([220, number]) for number in range(1, 13)]
 SPAN = Span(KEYS[0], TABLE_PREFIX + bytes([221]))

@@ -1,53 +1,20 @@
 """Commits at one node, carried clean-up and locked reads without a timestamp, on whole nodes (rules 51 to 53)."""
 
 import contextlib
-from collections import Counter
-from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
 
-from bench.scale_out.counts import COMMANDS, MESSAGES, REQUESTS, counting, kinds_of
+from bench.scale_out.counts import COMMANDS, MESSAGES, REQUESTS, kinds_of
 from dsdb.kv.ids import RangeId
-from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
+from dsdb.kv.requests import SplitRequest
 from dsdb.sql.ports.transactions import Isolation, KeyExistsError, LockStrength, RowWait, StatementRetryError, TransactionRetryError
-from dsdb.storage.keys import KEY_MIN
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.txn import KvTransaction
 from dsdb.txn.commit.staged import StagedRoute
-from dsdb.txn.limits import TxnLimits
-from tests.txn.test_isolation_levels import ABSENT, A, B, C, change, lose_locks
-from tests.txn.test_large_transactions import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
-
-GATEWAY, ORACLE, LEASEHOLDER = range(3)
-Counts = Callable[[], Counter[str]]
-
-
-async def move(cluster: Cluster, keys: list[bytes], host: int) -> None:
-    parts = cluster.of(cluster.hosts[host])
-    for key in keys:
-        await parts.router.send(key, lambda desc: TransferLeaseRequest(desc.range_id, parts.identity.store_id))
-        await trio.sleep(0.3)
-    for number in range(3):
-        await cluster.begin(number).get([A, B, C])
-
-
-def placed(body: Callable[[Cluster, Counts], Awaitable[None]]) -> None:
-    """Run a test in which gateway, oracle and the leaseholder of all rows are three nodes."""
-
-    async def run(cluster: Cluster) -> None:
-        await cluster.wait_balanced()
-        patch.setattr("dsdb.coordinator.coordinator.steps", lambda *_, **__: iter(()))
-        for host in cluster.hosts:
-            cluster.of(host).transactions.limits = TxnLimits()
-        await change(cluster, [A, B, C], b"old")
-        await move(cluster, [KEY_MIN], ORACLE)
-        await move(cluster, [A, B, C], LEASEHOLDER)
-        await body(cluster, counts)
-        await cluster.is_clean(5)
-
-    with counting() as counts, pytest.MonkeyPatch.context() as patch:
-        on_nodes(run)
+from tests.txn.rival_writes import ABSENT, A, B, C, change, lose_locks
+from tests.txn.separate_roles import GATEWAY, LEASEHOLDER, ORACLE, Counts, move, placed
+from tests.txn.three_ranges import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 
 async def update(cluster: Cluster, keys: list[bytes], value: bytes) -> KvTransaction:

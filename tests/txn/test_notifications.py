@@ -3,19 +3,14 @@
 import pytest
 import trio
 
-from dsdb.env import Address
 from dsdb.sql.ports.transactions import CommitDisturbedError
 from dsdb.sql.session.state import listeners
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.txn import transaction
 from dsdb.txn.notifications import delivery, removal, rows, sending
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.node.small_clusters import cluster
 from tests.session.postgres_client import SYNC, Client, bind, execute, parse, query, shown
-
-
-async def cluster(hosts: Hosts, count: int) -> list[Host]:
-    found = [await hosts.start(Host("h1", Address("10.0.0.1", 7432)))]
-    return found + [await hosts.start(Host(f"h{n}", Address(f"10.0.0.{n}", 7432)), found[0]) for n in range(2, count + 1)]
 
 
 async def connect(hosts: Hosts, host: Host, database: str = "defaultdb") -> Client:

@@ -10,8 +10,8 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.store.evaluation import block_intents
 from dsdb.txn import sender
 from dsdb.txn.locking.row_locks import LockHeartbeats
-from tests.txn.test_block_changes import ROWS, change, commit, rows_of, stored
-from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.changed_blocks import ROWS, change, commit, rows_of, stored
+from tests.txn.three_ranges import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 CHANGES = dict.fromkeys(ROWS[:30], 1)
 

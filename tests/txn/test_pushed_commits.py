@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from dsdb.txn.commit import committer, staged
-from tests.txn.test_large_transactions import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.three_ranges import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 
 def test_a_commit_in_two_rounds_ends_although_readers_push_it(monkeypatch: pytest.MonkeyPatch) -> None:

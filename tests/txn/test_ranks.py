@@ -5,7 +5,7 @@ import trio
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.transaction import KvTransaction
 from tests.sim.simulated_time import run_in_simulated_time
-from tests.txn.test_transfers import KEYS, Bank
+from tests.txn.bank import KEYS, Bank
 
 
 class Writers(Bank):

@@ -8,8 +8,8 @@ from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.isolation.known_rows import BYTES_MAX, ENTRY_BYTES, KEYS_MAX, VALUE_BYTES_MAX, KnownRows
-from tests.txn.test_isolation_levels import READ_COMMITTED, SERIALIZABLE, UNUSED, A, B, C, change, commits, fresh
-from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.rival_writes import READ_COMMITTED, SERIALIZABLE, UNUSED, A, B, C, change, commits, fresh
+from tests.txn.three_ranges import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 
 async def a_known_row_enters_the_read_set_when_it_is_used(cluster: Cluster) -> None:

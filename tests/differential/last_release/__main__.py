@@ -14,8 +14,8 @@ import time
 from tests.differential.last_release.accepted import ACCEPTED
 from tests.differential.last_release.search import run_versions
 from tests.differential.last_release.steps import TEXT, draw_steps
+from tests.released.releases import RELEASES
 from tests.released.sources import ROOT, source_of
-from tests.released.test_released import RELEASES
 
 
 def main() -> None:

@@ -8,8 +8,8 @@ import pytest
 from tests.differential.last_release.accepted import ACCEPTED, Accepted
 from tests.differential.last_release.search import Versions, describe, run_versions
 from tests.differential.last_release.steps import TEXT, Step, draw_steps
+from tests.released.releases import RELEASES
 from tests.released.sources import ROOT, source_of
-from tests.released.test_released import RELEASES
 
 
 @pytest.fixture(scope="module")

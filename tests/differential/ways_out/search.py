@@ -20,7 +20,7 @@ from dsdb.sql.types.text_format import parse_text
 from tests.differential.ways_out.cases import INLINE_ROWS_MAX, SCHEMA, Case
 from tests.differential.ways_out.equality import is_same
 from tests.differential.ways_out.ways import OF_QUERIES, ROUND_TRIPS, Clients, Rows, dumped, texts_of
-from tests.node.test_edge_values import Nodes
+from tests.node.threaded_cluster import Nodes
 
 BATCH_BYTES = 60
 REFUSALS = (

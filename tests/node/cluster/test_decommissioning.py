@@ -17,8 +17,8 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import TABLE_PREFIX
-from tests.node.cluster.test_lost_quorums import _recovery_client
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.node.small_clusters import client_for_recovery
 
 KEY = TABLE_PREFIX + b"\xc8"
 
@@ -77,7 +77,7 @@ def test_a_silent_node_with_the_only_replica_stays_until_it_has_given_it_away() 
         assert (status.state, status.replicas) == (NodeState.DECOMMISSIONING, 0), "the new coordinator has no report of the range"
         assert status.waits_for.startswith("range 2 has a replica on node 2, and has no leaseholder: ")
 
-        states = await _recovery_client(hosts).ask([one.address])
+        states = await client_for_recovery(hosts).ask([one.address])
         assert [span.contains(KEY) for span in find_missing(states, find_lost(states))] == [True]
 
         await hosts.start(two)
@@ -92,7 +92,7 @@ def test_a_silent_node_with_the_only_replica_stays_until_it_has_given_it_away() 
             return await one.parts.transactions.begin().get([KEY]) == [b"kept"]
 
         await until(has_row)
-        states = await _recovery_client(hosts).ask([one.address])
+        states = await client_for_recovery(hosts).ask([one.address])
         assert find_missing(states, find_lost(states)) == []
 
     simulate(body)

@@ -8,7 +8,7 @@ from dsdb.node.cluster.node_directory import NodeEntry
 from dsdb.sql.errors import SqlError
 from dsdb.storage import formats
 from tests.node.hosts import Hosts, simulate
-from tests.node.test_quorum_with_full_disk import _cluster, _run
+from tests.node.small_clusters import run_at, start_led_by_first
 
 
 @pytest.mark.parametrize(
@@ -18,7 +18,7 @@ from tests.node.test_quorum_with_full_disk import _cluster, _run
 )
 def test_a_member_that_the_gateway_has_not_heard_of_counts(is_known_to_two: bool, is_two_down: bool, sqlstate: str | None) -> None:
     async def body(hosts: Hosts) -> None:
-        one, two, three = await _cluster(hosts)
+        one, two, three = await start_led_by_first(hosts)
         await trio.sleep(5)
         number = await take_id(one.parts.transactions, "node", first=2)
         if is_known_to_two:
@@ -27,7 +27,7 @@ def test_a_member_that_the_gateway_has_not_heard_of_counts(is_known_to_two: bool
             hosts.kill(two)
         found = None
         try:
-            await _run(three, f"SET CLUSTER SETTING version = {formats.CLUSTER}")
+            await run_at(three, f"SET CLUSTER SETTING version = {formats.CLUSTER}")
         except SqlError as error:
             found = error.sqlstate
             assert "node 4" in f"{error} {error.detail}"  # noqa: PT017

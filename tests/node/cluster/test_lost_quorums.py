@@ -5,29 +5,17 @@ import trio
 
 from dsdb.env import Address
 from dsdb.kv.errors import KvError
-from dsdb.kv.ids import NodeId
-from dsdb.node.cluster.lost_quorums import RecoveryClient, find_lost
+from dsdb.node.cluster.lost_quorums import find_lost
 from dsdb.node.cluster.recovery import RECOVERY_STATE
 from dsdb.node.node_config import StartError
-from dsdb.rpc import Peers
-from dsdb.rpc.server import Hello
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
-from tests.sim.network import SimClock
+from tests.node.small_clusters import client_for_recovery
 
 KEYS = [TABLE_PREFIX + b"\xc8%c" % number for number in range(50)]
-
-
-def _recovery_client(hosts: Hosts) -> RecoveryClient:
-    def peers_of(address: Address) -> Peers:
-        peers = Peers(hosts.network.host("operator"), SimClock(), address_of=lambda _: address)
-        peers.hello = Hello("", NodeId(0))
-        return peers
-
-    return RecoveryClient(peers_of)
 
 
 async def _cluster(hosts: Hosts, nodes: int) -> list[Host]:
@@ -54,9 +42,9 @@ async def _values(host: Host) -> set[bytes]:
 def test_recovery_keeps_the_survivors_data_and_new_nodes_can_join() -> None:
     async def body(hosts: Hosts) -> None:
         one, two, three = await _cluster(hosts, 3)
-        rescuer = _recovery_client(hosts)
+        rescuer = client_for_recovery(hosts)
         assert find_lost(await rescuer.ask([two.address])) == []
-        older = _recovery_client(hosts)
+        older = client_for_recovery(hosts)
         with pytest.MonkeyPatch.context() as patch:
             patch.delitem(three.parts.rpc.registry.handlers, RECOVERY_STATE.number)
             await older.ask([two.address])
@@ -129,7 +117,7 @@ def test_a_survivor_has_all_writes_acknowledged_before_the_reported_time() -> No
             hosts.kill(two)
             await trio.sleep(hosts.chance.random() / 10)
             hosts.kill(three)
-        rescuer = _recovery_client(hosts)
+        rescuer = client_for_recovery(hosts)
 
         async def is_lost() -> bool:
             return len(find_lost(await rescuer.ask([one.address]))) == 2
@@ -151,7 +139,7 @@ def test_a_survivor_has_all_writes_acknowledged_before_the_reported_time() -> No
 def test_recovery_refuses_live_nodes_and_ranges_with_a_quorum() -> None:
     async def body(hosts: Hosts) -> None:
         one, two, three = await _cluster(hosts, 3)
-        rescuer = _recovery_client(hosts)
+        rescuer = client_for_recovery(hosts)
         hosts.kill(two)
         hosts.kill(three)
 

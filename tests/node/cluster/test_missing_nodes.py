@@ -5,6 +5,7 @@ import logging
 import pytest
 import trio
 
+from dsdb.coordinator.coordinator import Coordinator
 from dsdb.coordinator.moves import ChangeReplicas
 from dsdb.env import Address
 from dsdb.kv.errors import KvError
@@ -12,9 +13,12 @@ from dsdb.kv.ids import NodeId, StoreId
 from dsdb.node.cluster.joining import CATALOG_RENEW, CatalogRenewRequest
 from dsdb.rpc import RpcError
 from dsdb.sql.catalog.catalog import SchemaBarrier
+from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError, UnknownOutcomeError
+from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.sim.planting import check_guard, undo, undoes_a_fix
 from tests.sim.sql_clients import Session
 
 
@@ -128,3 +132,21 @@ def test_calls_for_one_sequence_do_not_take_turns_to_wait_for_a_lost_quorum() ->
                     nursery.start_soon(call, Session(one.node), function)
 
     simulate(body)
+
+
+@undoes_a_fix
+def test_planted_a_wait_for_a_schema_change_without_an_oracle_gives_an_internal_error() -> None:
+    plant = undo(CatalogLeases.wait_unbarred, "retried(partial(self._has_lapsed, barrier))", "self._has_lapsed(barrier)")
+    check_guard(plant, test_a_wait_for_a_schema_change_without_an_oracle_gives_57p03)
+
+
+@undoes_a_fix
+def test_planted_a_move_that_does_not_reach_its_range_holds_up_repairs() -> None:
+    plant = undo(Coordinator._send, "lambda _: request)", "lambda _: request, deadline_s=MOVE_TIMEOUT_S)")
+    check_guard(plant, test_a_move_that_does_not_reach_its_range_is_given_up_soon)
+
+
+@undoes_a_fix
+def test_planted_nextval_queues_behind_transactions_without_a_quorum() -> None:
+    plant = undo(SequenceIssuer._alone.__wrapped__, "if needs_lease and", "if False and")
+    check_guard(plant, test_calls_for_one_sequence_do_not_take_turns_to_wait_for_a_lost_quorum)

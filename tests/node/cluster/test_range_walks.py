@@ -15,7 +15,7 @@ from dsdb.sql.execute.writes.foreign_keys import check_parents
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import EVERYTHING
 from dsdb.storage.timestamp import Timestamp
-from tests.coordinator.test_merger import index
+from tests.coordinator.range_listings import index
 from tests.node.hosts import Host, Hosts, simulate, until
 from tests.sim.node_clients import execute
 

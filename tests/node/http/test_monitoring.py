@@ -10,7 +10,7 @@ from dsdb.env import Address
 from dsdb.protocol.postgres.frames import message
 from dsdb.sql.catalog.virtual.statistics_views import STATISTICS_VIEWS
 from tests.node.hosts import Host, Hosts, simulate
-from tests.node.test_sessions_across_nodes import values
+from tests.node.protocol_clients import values
 from tests.session.postgres_client import Client, query, text
 
 

@@ -8,7 +8,7 @@ from dsdb.kv.ids import NodeId, StoreId
 from dsdb.node.http.range_metrics import range_health
 from dsdb.storage.keys import KEY_MAX, KEY_MIN
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
-from tests.coordinator.test_scatter import cluster, range_on
+from tests.coordinator.made_up_ranges import cluster, range_on
 
 
 def view_of(stores: int, *ranges: list[int] | None, down: tuple[int, ...] = ()) -> ClusterView:

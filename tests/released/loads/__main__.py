@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from bench.scale_out.worker import make_tree
 from tests.released.loads.load import CLIENT_STATEMENT, CLIENT_TRANSACTION, RECOVERY_S, SLOW_FROM_S, Load, Outcome
-from tests.released.test_released import RELEASES
+from tests.released.releases import RELEASES
 from tests.released.sources import ROOT
 
 ALWAYS_QUEUES, FIXED_SLOTS = "75e770a5", "SET CLUSTER SETTING admission_slots = 32"

@@ -14,7 +14,7 @@ from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.sequences.client import Sequences
 from tests.sim import doomed_mutants
 from tests.sim.change_mutants import rewrite
-from tests.sim.test_cron_sim import nothing
+from tests.sim.planting import nothing
 
 
 class Mutant(NamedTuple):

@@ -10,8 +10,7 @@ from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.session.state.session_state import SessionState
-from tests.sql.conformance import LocalDatabase
+from tests.sql.bind.small_database import with_table
 
 EFFECTS = {
     "SELECT abs(id) FROM p": (["p"], False, False, False),
@@ -27,13 +26,6 @@ FAULTS = {
     "CREATE INDEX ON p (id) INCLUDE (here)": "42703",
     "ALTER TABLE p ADD x int CONSTRAINT c CHECK (here > 0)": "42703",
 }
-
-
-async def with_table() -> tuple[LocalDatabase, SessionState]:
-    database, session = LocalDatabase(), SessionState()
-    await database.found()
-    await database.run(session, "CREATE TABLE p (id int PRIMARY KEY); CREATE SEQUENCE s")
-    return database, session
 
 
 def test_a_bound_query_has_its_effects() -> None:

@@ -27,7 +27,7 @@ from dsdb.sql.ir.rewriting import (
 from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, column_for
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sqlglot_copy import exp
-from tests.sql.bind.test_bound_statements import with_table
+from tests.sql.bind.small_database import with_table
 
 TEXTS = (
     "SELECT DISTINCT ON (a.id + 1) count(*) FROM p a LEFT JOIN p b ON a.id < b.id WHERE a.id IN (SELECT id FROM p) "

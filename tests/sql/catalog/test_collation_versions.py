@@ -6,7 +6,7 @@ import trio
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types import collation
 from tests.sql.conformance import LocalDatabase
-from tests.sql.test_statement_scripts import shown
+from tests.sql.golden_scripts import shown
 
 SCHEMA = """
 CREATE TABLE indexed (id int PRIMARY KEY, word text COLLATE "de-x-icu" UNIQUE);

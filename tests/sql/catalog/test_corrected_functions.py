@@ -9,7 +9,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types import json_text
 from dsdb.sql.types.sql_type import TIMESTAMP
 from tests.sql.conformance import LocalDatabase
-from tests.sql.test_statement_scripts import shown
+from tests.sql.golden_scripts import shown
 
 QUERY = "SELECT id FROM t WHERE jsonb_typeof(d) = 'number' AND d::int = 7"
 

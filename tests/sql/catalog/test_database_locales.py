@@ -1,18 +1,15 @@
 """The default collation of a database has the order of its locale.  PostgreSQL gives the same for the script (tests/differential)."""
 
 import os
-from pathlib import Path
 
 import pytest
 import trio
 
 from dsdb.sql.session.settings.kinds import DEFAULT_SETTINGS
 from dsdb.sql.session.state.session_state import SessionState
+from tests.sql.catalog.german_database import LOCALE, SCRIPT
 from tests.sql.conformance import LocalDatabase
-from tests.sql.test_statement_scripts import comparable, replayed, shown
-
-SCRIPT = Path(__file__).parents[1] / "testdata" / "database_locale.sql"
-LOCALE = "TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'de'"
+from tests.sql.golden_scripts import comparable, replayed, shown
 
 
 def test_script() -> None:

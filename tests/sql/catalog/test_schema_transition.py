@@ -20,23 +20,10 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.catalog.row_layouts import known_layouts, with_columns
 from dsdb.sql.catalog.transition import WorkKind, decode_target, encode_target, has_work, next_step
 from dsdb.sql.types.sql_type import BIGINT, INT, TEXT
+from tests.sql.catalog.made_up_tables import table_of
 
 STEPS_MAX = 16
 replace = msgspec.structs.replace
-
-
-def table_of(names: str) -> TableDescriptor:
-    columns = tuple(ColumnDescriptor(column_id=at, name=name, type=INT, nullable=at > 1) for at, name in enumerate(names, start=1))
-    return TableDescriptor(
-        table_id=7,
-        database_id=1,
-        name="t",
-        version=1,
-        columns=columns,
-        primary=IndexDescriptor(index_id=1, name="t_pkey", columns=(IndexColumn(1),)),
-        next_column_id=len(names) + 1,
-        next_index_id=2,
-    )
 
 
 def changed(table: TableDescriptor, chance: random.Random) -> TableDescriptor:

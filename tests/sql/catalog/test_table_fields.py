@@ -11,7 +11,7 @@ from dsdb.sql.catalog import compatibility
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, PendingChange, TableDescriptor
 from dsdb.sql.catalog.table_fields import FIELDS, Writer, changes_shared_fields, overrides_job
 from dsdb.sql.catalog.transition import completed, encode_target
-from tests.sql.catalog.test_schema_transition import table_of
+from tests.sql.catalog.made_up_tables import table_of
 
 NEWER = "a newer value"
 FIRST = table_of("ab")

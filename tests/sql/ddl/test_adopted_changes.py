@@ -11,9 +11,8 @@ from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError
-from tests.sql.ddl.test_ddl_transactions import Client
-from tests.sql.ddl.test_online_changes import run
-from tests.sql.ddl.test_schema_job_steps import REWRITE, job_of, table_of, take_over
+from tests.sql.ddl.abandoned_jobs import REWRITE, job_of, table_of, take_over
+from tests.sql.ddl.two_gateways import Client, run
 
 CHANGES = [
     "CREATE INDEX new ON t (b)",

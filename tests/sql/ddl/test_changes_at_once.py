@@ -1,22 +1,18 @@
 """Schema changes that are one commit, on three nodes: what they cost, and that no writer gets past them (rules 54 and 55)."""
 
-from collections import Counter
-
 import pytest
 import trio
 
 from dsdb.env import Address
 from dsdb.node.cluster.joining import CATALOG_RENEW
-from dsdb.rpc.peer import Peers
 from dsdb.sql.catalog import leases, node_lease
 from dsdb.sql.catalog.node_lease import NodeLease
 from dsdb.sql.ddl import graph
 from dsdb.sql.ddl.tables import table_change
-from dsdb.storage.keys import META_PREFIX
-from dsdb.store.replica.replica import Replica
 from tests.node.hosts import Host, Hosts, simulate
 from tests.sim.advisory_sessions import open_session
-from tests.sql.locks.test_advisory_locks import Background, state_of
+from tests.sql.ddl.counted_cluster import count_calls, count_traffic, three_nodes, version_at
+from tests.sql.locks.waiting_sessions import Background, state_of
 
 CHANGES = (
     "CREATE TABLE c (id SERIAL PRIMARY KEY, code TEXT UNIQUE, parent INT REFERENCES t)",
@@ -36,49 +32,6 @@ CHANGES = (
 OTHER_CHANGES = ("CREATE SEQUENCE s", "ALTER SEQUENCE s OWNED BY t.n", "COMMENT ON TABLE t IS 'x'")
 REQUESTS_MAX = 17
 """Of the gateway for one change, with those for timestamps.  Most changes need 11 to 14, of which some travel together."""
-
-
-async def three_nodes(hosts: Hosts, mode: str):
-    """Return the hosts, and a session at each.  The first has all replicas, among them a table of two rows."""
-    one = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
-    found = [one, *[await hosts.start(Host(name, Address(f"10.0.0.{at}", 7432)), one) for at, name in ((2, "b"), (3, "c"))]]
-    sessions = [await open_session(host.node) for host in found]
-    await sessions[2].all("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 1), (2, 2)")
-    for session in sessions:
-        await session.all(f"SET isolation_mode = '{mode}'; SELECT * FROM t")
-    return found, sessions
-
-
-def version_at(host: Host) -> int:
-    return host.parts.leases.newest.version
-
-
-def count_calls(monkeypatch: pytest.MonkeyPatch, owner: type, name: str, note) -> None:
-    original = getattr(owner, name)
-
-    def counted(*arguments, **options):
-        note(*arguments)
-        return original(*arguments, **options)
-
-    monkeypatch.setattr(owner, name, counted)
-
-
-def count_traffic(monkeypatch: pytest.MonkeyPatch, gateway: Host) -> Counter[str]:
-    """Count the Raft commands of commits as `commands`, and a node's requests by their methods."""
-    counts = Counter[str]()
-
-    def note_command(_: Replica, command: object, *__: object) -> None:
-        # The addresses of ranges are written in the background, whenever a range gets a replica.
-        if not any(key.startswith(META_PREFIX) for key in getattr(command, "keys", ())):
-            counts["commands"] += type(command).__name__ in ("CommitCommand", "PrewriteCommand", "StageCommand")
-
-    def note_request(peers: Peers, _: int, method, *__: object) -> None:
-        counts[method.name] += peers is gateway.parts.peers
-
-    count_calls(monkeypatch, Replica, "propose", note_command)
-    for name in ("call", "begin_call"):
-        count_calls(monkeypatch, Peers, name, note_request)
-    return counts
 
 
 @pytest.mark.long

@@ -16,8 +16,7 @@ from dsdb.sql.session.context import catalog_moves
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import telling
-from tests.sql.ddl.test_ddl_transactions import Client
-from tests.sql.ddl.test_online_changes import CHANGES, PATIENCE_S, run
+from tests.sql.ddl.two_gateways import CHANGES, PATIENCE_S, Client, run
 from tests.sql.local_txn import LocalTransaction
 
 LEASE_MS = 3_600_000

@@ -6,8 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.sql.ddl.test_ddl_transactions import Client
-from tests.sql.ddl.test_online_changes import run
+from tests.sql.ddl.two_gateways import Client, run
 
 WRITE = "INSERT INTO t VALUES (500, 5, 'new', 1); UPDATE t SET a = 9 WHERE id = 1"
 INSERT = "INSERT INTO t VALUES (500, 5)"

@@ -1,17 +1,15 @@
 """Schema changes that work on all rows by blocks, while another connection writes between their reads and their writes."""
 
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Iterator
 
 import pytest
-import trio
 
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.errors import IntegrityError
 from dsdb.sql.ddl.tables.online import column_backfill, index_backfill, table_work
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.txn.block_writer import BlockWriter
+from tests.sql.ddl.fill_hooks import count_block_rows, write_before
 
 ROWS = 2_100
 
@@ -27,29 +25,6 @@ def connection(node: Connection) -> Connection:
     node.execute("DROP TABLE IF EXISTS t; CREATE TABLE t (id INT PRIMARY KEY, a INT)")
     node.execute(f"INSERT INTO t SELECT i, i FROM generate_series(1, {ROWS}) s(i)")
     return node
-
-
-def write_before(patch: pytest.MonkeyPatch, owner: object, name: str, other: Connection, statements: Sequence[str]) -> None:
-    """Run a statement before each of the first calls of a function."""
-    original, left = getattr(owner, name), list(statements)
-
-    async def wrapped(*arguments: Any, **options: Any) -> Any:
-        if left:
-            await trio.to_thread.run_sync(other.execute, left.pop(0))
-        return await original(*arguments, **options)
-
-    patch.setattr(owner, name, wrapped)
-
-
-def count_block_rows(patch: pytest.MonkeyPatch) -> list[int]:
-    change, counts = BlockWriter.change, list[int]()
-
-    async def counted(writer: BlockWriter, keys: Sequence[bytes], *arguments: Any) -> Any:
-        counts.append(len(keys))
-        return await change(writer, keys, *arguments)
-
-    patch.setattr(BlockWriter, "change", counted)
-    return counts
 
 
 def test_a_fill_overwrites_no_newer_write(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:

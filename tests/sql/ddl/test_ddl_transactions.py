@@ -10,49 +10,12 @@ import trio.testing
 from dsdb.sql.catalog.catalog import SchemaBarrier
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
-from dsdb.sql.catalog.leases import BARRIER_MS, CatalogLeases
-from dsdb.sql.errors import SqlError
-from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.table.table_rows import Row
+from dsdb.sql.catalog.leases import BARRIER_MS
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
-from tests.sql.conformance import LocalDatabase, telling
+from tests.sql.conformance import LocalDatabase
+from tests.sql.ddl.two_gateways import Client, node_beside
 from tests.sql.local_txn import LocalTransaction
-
-
-class Client:
-    """A session at a node."""
-
-    def __init__(self, database: LocalDatabase) -> None:
-        self.database = database
-        self.state = SessionState()
-
-    async def run(self, text: str) -> list[Row]:
-        return (await self.database.run(self.state, text))[-1][1]
-
-    async def fail(self, text: str) -> SqlError:
-        with pytest.raises(SqlError) as caught:
-            await self.run(text)
-        return caught.value
-
-
-def node_beside(first: LocalDatabase) -> LocalDatabase:
-    """Return a second node over the same store.  Each node notifies the other of catalogue changes."""
-    second = LocalDatabase()
-    second.store, store = first.store, first.store
-    leases = CatalogLeases(
-        node_id=2,
-        transactions=store.begin,
-        fresh_timestamp=store.fresh_timestamp,
-        notify=telling(first.catalogs),
-        duration_ms=3_600_000,
-    )
-    first.catalogs._notify = telling(leases)
-    leases.users = second.catalogs.users
-    second.catalogs = second.services.catalogs = leases
-    second.services.begin = second.services.sequences._begin = store.begin
-    second.services.sequences._route = first.services.sequences._route
-    return second
 
 
 def scenario(test: Callable[[Client, Client], Awaitable[None]]) -> Callable[[], None]:

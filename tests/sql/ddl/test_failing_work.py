@@ -12,10 +12,10 @@ from dsdb.sql.errors import DiskFullError, SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.errors import ValueRangeError
-from tests.jobs.test_failing_steps import UNAVAILABLE, fail_calls
-from tests.jobs.test_row_ttl import run
+from tests.jobs.failing_calls import UNAVAILABLE, fail_calls
+from tests.jobs.one_node import run
 from tests.node.hosts import Host
-from tests.txn.test_failing_ranges import on_one_node
+from tests.node.small_clusters import on_one_node
 
 TABLE = """CREATE TABLE t (id INT PRIMARY KEY, a INT); ALTER TABLE t SPLIT AT VALUES (1000), (2000);
     INSERT INTO t SELECT n, n FROM generate_series(0, 2999) n"""

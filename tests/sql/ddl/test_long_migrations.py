@@ -7,8 +7,8 @@ from bench.migrations import alterations, small_tables
 from dsdb.sql.catalog import catalog, catalog_rows, leases
 from dsdb.store.evaluation import validation
 from tests.node.hosts import Hosts, simulate
-from tests.sql.ddl.test_changes_at_once import count_traffic, three_nodes, version_at
-from tests.sql.locks.test_advisory_locks import Background, state_of
+from tests.sql.ddl.counted_cluster import count_traffic, three_nodes, version_at
+from tests.sql.locks.waiting_sessions import Background, state_of
 
 TABLES = 10
 FIXED = {"requests": 31, "commands": 7, "versions": 4}

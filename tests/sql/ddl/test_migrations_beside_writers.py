@@ -10,33 +10,14 @@ from dsdb.txn import KvTransaction
 from tests.node.hosts import simulate
 from tests.session.postgres_client import Client, query
 from tests.sim.advisory_sessions import open_session
-from tests.sql.locks.test_advisory_locks import Background, state_of, two_nodes
+from tests.sql.ddl.three_sessions import ended, scenario
+from tests.sql.locks.waiting_sessions import state_of, two_nodes
 
 REBUILD = "ALTER TABLE t RENAME TO old; CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t SELECT * FROM old"
 MOVE = "ALTER TABLE t ADD m INT; UPDATE t SET m = n; ALTER TABLE t DROP n"
 SWAP = "ALTER TABLE t ADD m INT; UPDATE t SET m = n; ALTER TABLE t RENAME n TO old; ALTER TABLE t RENAME m TO n"
 SLOW_INSERT = "INSERT INTO t SELECT 3, 30 FROM (SELECT pg_sleep(8)) AS slept"
 WAITS = "SELECT pid FROM pg_locks WHERE relation = 't'::regclass AND NOT granted"
-
-
-def scenario(body, mode="postgres"):
-    """Run body(a, b, c, work) with three sessions; b is on another node than the others."""
-
-    async def run(hosts):
-        one, two = await two_nodes(hosts)
-        sessions = [await open_session(host.node) for host in (two, one, two)]
-        for session in sessions:
-            await session.run(f"SET isolation_mode = '{mode}'")
-        async with trio.open_nursery() as nursery:
-            await body(*sessions, Background(nursery))
-
-    simulate(run)
-
-
-async def ended(work, pause_s=1.0):
-    await trio.sleep(pause_s)
-    found, work.ended = sorted(work.ended), []
-    return found
 
 
 def test_later_writers_wait_and_then_write_to_the_new_table():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from decimal import Decimal
 from typing import Any
@@ -10,82 +10,24 @@ from typing import Any
 import pytest
 import trio
 
-from dsdb.sql.catalog import leases
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import BARRIER_MS
-from dsdb.sql.catalog.node_lease import VersionNotice
-from dsdb.sql.ddl import statement_ways
 from dsdb.sql.ddl.tables.online import index_backfill, online_change
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statements.transactions.schema_barriers import barring_tables
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
-from tests.sql.conformance import LocalDatabase, telling
-from tests.sql.ddl.test_ddl_transactions import Client, node_beside
-
-PATIENCE_S = 60.0
-CHANGES = [
-    "CREATE INDEX i ON t (a)",
-    "CREATE UNIQUE INDEX i ON t (a, id)",
-    "CREATE INDEX i ON t (lower(b), a DESC) INCLUDE (b) WHERE a > 2",
-    "CREATE UNIQUE INDEX i ON t (b)",
-    "DROP INDEX old",
-    "DROP INDEX old_unique",
-    "ALTER TABLE t ADD c INT NOT NULL DEFAULT 7",
-    "ALTER TABLE t ADD c SERIAL UNIQUE",
-    "ALTER TABLE t ADD c UUID NOT NULL DEFAULT gen_random_uuid(), DROP gone, ADD CHECK (a > -1)",
-    "ALTER TABLE t DROP gone",
-    "ALTER TABLE t ALTER b SET NOT NULL",
-    "ALTER TABLE t ALTER a TYPE BIGINT",
-    "ALTER TABLE t ALTER gone TYPE TEXT, ADD CHECK (a > -1), ADD c INT GENERATED ALWAYS AS (a * 2) STORED",
-    "ALTER TABLE t RENAME gone TO here",
-    "ALTER TABLE t ADD CONSTRAINT k CHECK (a >= 0), DROP CONSTRAINT old_check",
-    "ALTER TABLE t ADD boss TEXT REFERENCES t (code), ADD code TEXT UNIQUE",
-]
+from tests.sql.conformance import telling
+from tests.sql.ddl.two_gateways import CHANGES, Client, at_each_version, run
 
 
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let changes be undone whole also on a busy machine."""
     monkeypatch.setattr(online_change, "FINISH_S", 60.0)
-
-
-async def two_nodes() -> tuple[Client, Client]:
-    """Return a session at each of two nodes, with a table of some rows and indexes."""
-    database = LocalDatabase()
-    await database.found()
-    one, two = Client(database), Client(node_beside(database))
-    await one.run(
-        "CREATE TABLE t (id INT PRIMARY KEY, a INT, b TEXT, gone INT NOT NULL DEFAULT 1, CONSTRAINT old_check CHECK (a < 1000));"
-        "CREATE INDEX old ON t (a, b); CREATE UNIQUE INDEX old_unique ON t (b);"
-        "INSERT INTO t SELECT i, i % 5, 'b' || i FROM generate_series(1, 100) s(i)"
-    )
-    await two.run("SELECT 1")
-    return one, two
-
-
-def at_each_version(one: Client, two: Client, act: Callable[[int], Awaitable[None]]) -> None:
-    """Call a function whenever node 1 has a new version of the catalogue, and node 2 still has the one before."""
-    catalogs = one.database.catalogs
-    notify, is_acting = catalogs._notify, False
-
-    async def act_and_notify(notice: VersionNotice, answers: leases.Answers) -> None:
-        nonlocal is_acting
-        if notice.promise is None:
-            await catalogs.renew()
-        # Statements would wait for the end of a barrier.
-        if not is_acting and notice.promise is None and catalogs.newest is not None and not catalogs.newest.barriers:
-            is_acting = True
-            # On a busy machine, time limits would interrupt it between two statements.
-            with trio.CancelScope(shield=True):
-                await act(notice.version)
-            is_acting = False
-        await notify(notice, answers)
-
-    catalogs._notify = act_and_notify
 
 
 class Writers:
@@ -117,24 +59,6 @@ class Writers:
         for client in self.clients:
             assert await client.run("SELECT id, a, b FROM t ORDER BY id") == [(key, *values) for key, values in sorted(self.rows.items())]
             assert await client.run("SHOW CONSISTENCY FROM INDEXES") == []
-
-
-def run(scenario: Callable[[Client, Client], Awaitable[None]]) -> None:
-    async def main() -> None:
-        one, two = await two_nodes()
-        try:
-            with trio.fail_after(PATIENCE_S):
-                await scenario(one, two)
-        finally:
-            one.database.close()
-            two.database.close()
-
-    with pytest.MonkeyPatch.context() as patch:
-        # On a busy machine, what `at_each_version` does before a notification takes longer than that may take.
-        patch.setattr(leases, "NOTIFY_SECONDS", PATIENCE_S)
-        # The small tables of these tests stand for large or busy ones.
-        patch.setattr(statement_ways, "may_run_in_one_commit", lambda *_: False)
-        trio.run(main)
 
 
 @pytest.mark.long

@@ -11,10 +11,9 @@ import pytest
 import trio
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim
-from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
+from dsdb.sql.catalog.jobs.schema_jobs import JobState, put_job
 from dsdb.sql.ddl.core.locks import JobLocks
 from dsdb.sql.ddl.tables import rewrite
 from dsdb.sql.ddl.tables.online import job_versions, online_change
@@ -22,45 +21,12 @@ from dsdb.sql.ddl.tables.online.job_versions import begin_change
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.ddl.tables.online.statement_job import StatementJob
 from dsdb.sql.ddl.tables.online.table_work import TableWork
-from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
+from dsdb.sql.errors import ForeignKeyViolationError, SqlError
 from dsdb.sql.ports.transactions import RangeUnavailableError
-from tests.sql.conformance import telling
-from tests.sql.ddl.test_ddl_transactions import Client
-from tests.sql.ddl.test_online_changes import at_each_version, run
+from tests.sql.ddl.abandoned_jobs import REWRITE, abandon, job_of, table_of, take_over
+from tests.sql.ddl.two_gateways import Client, run
 
-REWRITE = "ALTER TABLE t ALTER a TYPE NUMERIC USING a + 100"
 _replace = msgspec.structs.replace
-
-
-async def table_of(client: Client) -> TableDescriptor:
-    return (await load_catalog(client.database.services.begin())).tables(1)[0]
-
-
-async def job_of(client: Client) -> SchemaJob:
-    return (await schema_jobs(client.database.services.begin()))[-1]
-
-
-async def take_over(client: Client) -> None:
-    await client.database.catalogs.renew()
-    services = client.database.services
-    await OnlineChange(
-        Claim(await job_of(client), services.catalogs.node_id, services.begin), services, client=None, committed=lambda: None
-    ).run()
-
-
-async def abandon(change: str, one: Client, two: Client) -> None:
-    """Begin a change at node 1, which stops at its first version."""
-
-    async def stop(_: int) -> None:
-        one.database.services.is_stopping = True
-        scope.cancel()
-
-    notify = one.database.catalogs._notify
-    at_each_version(one, two, stop)
-    with trio.CancelScope() as scope, pytest.raises(UnknownOutcomeError):
-        await one.run(change)
-    one.database.catalogs._notify = notify
-    two.database.catalogs._notify = telling(one.database.catalogs)
 
 
 def after_copying(monkeypatch: pytest.MonkeyPatch, act: Callable[[], Awaitable[None]]) -> None:

@@ -5,8 +5,8 @@ import trio
 
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.ddl.tables.online.table_work import TableWork
-from tests.sql.ddl.test_migrations_beside_writers import ended, scenario
-from tests.sql.locks.test_advisory_locks import state_of
+from tests.sql.ddl.three_sessions import ended, scenario
+from tests.sql.locks.waiting_sessions import state_of
 
 WORK_S = 20.0
 CONVERSION = "ALTER TABLE t ALTER n TYPE text USING n || 'x'"

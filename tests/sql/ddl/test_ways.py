@@ -13,9 +13,8 @@ from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements import executor
 from tests.house_rules import ROOT
-from tests.sql.ddl.test_ddl_transactions import Client
-from tests.sql.ddl.test_online_changes import run
-from tests.sql.ddl.test_schema_job_steps import abandon, table_of, take_over
+from tests.sql.ddl.abandoned_jobs import abandon, table_of, take_over
+from tests.sql.ddl.two_gateways import Client, run
 
 may_run_in_one_commit = statement_ways.may_run_in_one_commit
 FAMILIES = """

@@ -8,8 +8,8 @@ import pytest
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.ddl.tables.online.statement_job import StatementJob
 from dsdb.sql.ddl.tables.online.table_work import TableWork
-from tests.sql.ddl.test_migrations_beside_writers import ended, scenario
-from tests.sql.locks.test_advisory_locks import state_of
+from tests.sql.ddl.three_sessions import ended, scenario
+from tests.sql.locks.waiting_sessions import state_of
 
 PAGE = (Path(__file__).parents[3] / "docs/sql/schema-changes.md").read_text()
 CHANGES = [

@@ -16,7 +16,7 @@ from dsdb.driver.connection import Connection
 from dsdb.txn.block_writer import BlockWriter
 from tests.differential.small_sizes import small_bulk_limits
 from tests.seeds import seeds
-from tests.sql.random_changes import RandomChanges, Statement
+from tests.sql.random_changes import RandomChanges, Statement, outcome
 
 LEVELS = ("SERIALIZABLE", "REPEATABLE READ", "READ COMMITTED")
 
@@ -91,15 +91,6 @@ class BothWays:
             assert found == expected, script
             assert not isinstance(found, str)
         assert self.sessions[1].execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == [], script
-
-
-def outcome(session: Connection, statement: Statement) -> tuple[list[str], int] | str:
-    try:
-        cursor = session.execute(statement.sql, statement.parameters)
-        rows = list(map(repr, cursor.fetchall())) if cursor.description else []
-    except dsdb.DatabaseError as error:
-        return error.sqlstate
-    return rows if statement.is_ordered else sorted(rows), cursor.rowcount
 
 
 @contextlib.contextmanager

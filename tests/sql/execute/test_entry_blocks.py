@@ -12,8 +12,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes import entry_blocks
 from dsdb.txn.buffer import WriteBuffer
 from tests.seeds import seeds
-from tests.sql.execute.test_changes_both_ways import outcome
-from tests.sql.random_changes import Statement
+from tests.sql.random_changes import Statement, outcome
 
 TABLE = """
     DROP TABLE IF EXISTS t; CREATE TABLE t (id int PRIMARY KEY, code int UNIQUE, tags int[], name text, price numeric);

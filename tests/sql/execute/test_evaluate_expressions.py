@@ -20,7 +20,7 @@ from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.types.duckdb_operands import render_constant
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, NUMERIC, TEXT, TIMESTAMP, SqlType, TypeName
-from tests.sql.duckdb.test_evaluate_duckdb import FENCE, VALUES, normal
+from tests.sql.duckdb.generated_values import FENCE, VALUES, normal
 
 COLUMNS = {"a": INT, "b": BIGINT, "d": SqlType(TypeName.DECIMAL, 8, 3), "f": DOUBLE, "t": TEXT, "dt": DATE, "ts": TIMESTAMP, "p": BOOL}
 CODES = {"a": "int4", "b": "int8", "d": "numeric", "f": "float8", "t": "text", "dt": "date", "ts": "timestamp", "p": "bool"}

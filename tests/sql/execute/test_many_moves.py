@@ -9,8 +9,7 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.execute.writes import routing
 from tests.differential.small_sizes import small_bulk_limits
-from tests.sql.execute.test_changes_both_ways import outcome
-from tests.sql.random_changes import Statement
+from tests.sql.random_changes import Statement, outcome
 
 TABLES = """
 CREATE TABLE t (id int, state int, n int, body text, twice int GENERATED ALWAYS AS (2 * id) STORED{keys}) PARTITION BY LIST (state);

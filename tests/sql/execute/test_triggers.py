@@ -10,9 +10,8 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.bulk_changes import TableChanges
 from dsdb.sql.table import references
 from tests.seeds import seeds
-from tests.sql.execute.test_constraints_model import check_indexes
-from tests.sql.statements.test_replay import READ, TOUCH, conflicts
-from tests.sql.statements.test_statement_transactions import Client, scenario
+from tests.sql.execute.index_check import check_indexes
+from tests.sql.statements.two_sessions import READ, TOUCH, Client, conflicts, scenario
 
 LOG = """
 CREATE TABLE log (id SERIAL PRIMARY KEY, n INT);

@@ -1,6 +1,6 @@
 """In a read of the past, the sub-queries and functions of policies read the present."""
 
-from tests.sql.statements.test_statement_transactions import Client, scenario
+from tests.sql.statements.two_sessions import Client, scenario
 
 SETUP = """
 CREATE ROLE ann; CREATE TABLE members (name text, id int PRIMARY KEY); INSERT INTO members VALUES ('ann', 1);

@@ -8,7 +8,7 @@ from dsdb.sql.catalog.catalog_rows import read_watches
 from dsdb.sql.catalog.lock_modes import LockMode
 from tests.node.hosts import Hosts, simulate
 from tests.sim.advisory_sessions import open_session
-from tests.sql.locks.test_advisory_locks import Background, state_of, two_nodes
+from tests.sql.locks.waiting_sessions import Background, state_of, two_nodes
 
 MODES = [mode.name.replace("_", " ") for mode in LockMode]
 CONFLICTS = (".......#", "......##", "....####", "...#####", "..##.###", "..######", ".#######", "########")

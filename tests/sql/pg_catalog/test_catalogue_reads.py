@@ -2,28 +2,23 @@
 
 import json
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import trio
 
-from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import relation_ids_of
 from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
-from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES, virtual_schema
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_TABLES
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.session.context.catalog_cache import CatalogCache
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import array_of
-from tests.sql.conformance import LocalDatabase
+from tests.sql.pg_catalog.catalogue_client import BY_RELATION, TABLES, Client, full_name, run
 
-TABLES = 30
-BY_RELATION = [table for table in (*CATALOG_TABLES.values(), *INFORMATION_TABLES.values()) if layout_of(table).holders is not None]
 SCHEMA = """
     CREATE ROLE ann; CREATE SCHEMA other; CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TYPE pair AS (a INT, b TEXT);
     CREATE DOMAIN positive AS INT CHECK (VALUE > 0); CREATE SEQUENCE numbers;
@@ -67,49 +62,8 @@ OF_ONE_TABLE = (
 )
 
 
-class Client:
-    def __init__(self, database: LocalDatabase) -> None:
-        self.database, self.session = database, SessionState()
-
-    async def rows(self, sql: str, *parameters: Parameter) -> list[Row]:
-        return (await self.database.run(self.session, sql, parameters))[-1][1]
-
-    async def script(self, text: str) -> None:
-        for statement in text.replace("; END", "\0").split(";"):
-            await self.rows(statement.replace("\0", "; END"))
-
-    async def made_by(self, sql: str) -> int:
-        """Return how many rows of the catalogue's tables a statement makes."""
-        before = self.database.services.catalog_rows_made
-        await self.rows(sql)
-        return self.database.services.catalog_rows_made - before
-
-    async def all_rows(self) -> dict[str, list[Row]]:
-        return {table.name: await self.rows(f"SELECT * FROM {full_name(table)}") for table in BY_RELATION if table.name != "pg_statistic"}
-
-    async def create_tables(self) -> None:
-        columns = "id SERIAL PRIMARY KEY, name TEXT DEFAULT 'x' UNIQUE"
-        await self.script(f"BEGIN; {'; '.join(f'CREATE TABLE t{number} ({columns})' for number in range(TABLES))}; COMMIT")
-
-
-def full_name(table: TableDescriptor) -> str:
-    return f"{virtual_schema(table)}.{table.name}"
-
-
 def needs_all_rows(value: object) -> bool:
     return relation_ids_of(value) is None if isinstance(value, int) else str(value).startswith("pg_toast")
-
-
-def run(scenario: Callable[[Client], Awaitable[None]]) -> None:
-    async def main() -> None:
-        database = LocalDatabase()
-        await database.found()
-        try:
-            await scenario(Client(database))
-        finally:
-            database.close()
-
-    trio.run(main)
 
 
 def nodes_of(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:

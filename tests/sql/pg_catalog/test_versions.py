@@ -3,7 +3,7 @@
 import pytest
 
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, UndefinedColumnError, UndefinedTableError
-from tests.sql.pg_catalog.test_catalogue_reads import Client, run
+from tests.sql.pg_catalog.catalogue_client import Client, run
 
 
 async def newer_client(older: Client) -> Client:

@@ -12,12 +12,11 @@ from unittest import mock
 import pytest
 import trio
 
-from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import scans as reads
 from dsdb.sql.plan.tree import scans
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.types.text_format import format_text
 from tests.sql.conformance import LocalDatabase
+from tests.sql.plan.query_outcomes import outcome
 
 SEEDS = int(os.environ.get("DSDB_INDEX_SEEDS", "6"))
 STATEMENTS = 40
@@ -193,19 +192,6 @@ class IntersectingWriter(Writer):
 
 def named(statement: str, table: str) -> str:
     return re.sub(r"%(?! \d)", table, statement)
-
-
-async def outcome(database: LocalDatabase, session: SessionState, statement: str, *, in_order: bool) -> list[str]:
-    try:
-        [(result, rows)] = await database.run(session, statement)
-    except SqlError as error:
-        return [error.sqlstate]
-    shown = [
-        " | ".join("NULL" if value is None else format_text(value, column.type) for value, column in zip(row, result.columns))
-        for row in rows
-    ]
-    tag = result.tag if result.batches is None else f"{result.tag} {len(rows)}"
-    return [tag, *(shown if in_order else sorted(shown))]
 
 
 async def compare(seed: int, writer: type[Writer] = Writer) -> None:

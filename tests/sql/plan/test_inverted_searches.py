@@ -17,7 +17,7 @@ from dsdb.sql.table import inverted_entries
 from dsdb.sql.text.names import quoted_text
 from tests.sql.conformance import LocalDatabase
 from tests.sql.local_txn import LocalTransaction
-from tests.sql.plan.test_indexes_change_no_result import outcome
+from tests.sql.plan.query_outcomes import outcome
 
 SEEDS = int(os.environ.get("DSDB_INDEX_SEEDS", "6"))
 STATEMENTS = 40

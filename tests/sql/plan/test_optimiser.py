@@ -9,7 +9,7 @@ from dsdb.sql.execute.plans import query_plan
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
-from tests.sql.test_statement_scripts import shown
+from tests.sql.golden_scripts import shown
 
 SCHEMA = """
 CREATE TABLE events (

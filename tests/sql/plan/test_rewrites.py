@@ -7,7 +7,7 @@ from dsdb.sql.bind.statements import text_cache
 from dsdb.sql.plan.rewrites import rules
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
-from tests.sql.test_statement_scripts import shown
+from tests.sql.golden_scripts import shown
 
 SCHEMA = """
 CREATE TABLE users (id int PRIMARY KEY, tenant int, name text UNIQUE, is_active bool, score numeric);

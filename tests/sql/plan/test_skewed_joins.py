@@ -3,7 +3,7 @@
 import pytest
 
 import dsdb
-from tests.sql.plan.test_spared_work import answer, plan, visits_read
+from tests.sql.plan.query_outcomes import answer, plan, visits_read
 
 ROWS = 30_000
 SCHEMA = f"""

@@ -1,6 +1,5 @@
 """Work that a statement does not need is not done: equal inner runs, parts behind an empty input, rows beyond the first."""
 
-import json
 import re
 
 import pytest
@@ -8,7 +7,7 @@ import pytest
 import dsdb
 from dsdb.sql.plan.runs import stages
 from dsdb.sql.plan.tree import duckdb_parts
-from tests.differential.cliffs.rows_read import rows_read
+from tests.sql.plan.query_outcomes import answer, plan, visits_read
 
 ROWS = 30_000
 SCHEMA = f"""
@@ -34,21 +33,6 @@ def database():
     with dsdb.connect(autocommit=True) as connection:
         connection.execute(SCHEMA)
         yield connection
-
-
-def answer(connection, query, executor):
-    connection.execute(f"SET executor = {executor}")
-    return connection.execute(query).fetchall()
-
-
-def plan(connection, query, executor="auto", options="ANALYZE"):
-    return "\n".join(line for (line,) in answer(connection, f"EXPLAIN ({options}) {query}", executor))
-
-
-def visits_read(connection, query, executor="auto"):
-    assert sorted(answer(connection, query, executor)) == sorted(answer(connection, query, "engine"))
-    [(document,)] = answer(connection, f"EXPLAIN (ANALYZE, FORMAT JSON) {query}", executor)
-    return rows_read((json.loads(document) if isinstance(document, str) else document)[0]["Plan"])["visits"]
 
 
 def estimate(connection, query):

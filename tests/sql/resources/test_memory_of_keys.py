@@ -8,7 +8,7 @@ from dsdb.sql.execute.writes import foreign_keys, many_references, on_conflict, 
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table import kept_columns, references
 from dsdb.txn.locking.row_locks import TxnLocks
-from tests.sql.resources.test_memory_of_writes import measured
+from tests.sql.resources.measured_calls import measured
 
 SAME = "CREATE FUNCTION same() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN coalesce(NEW, OLD); END'"
 TRIGGER = "CREATE TRIGGER same BEFORE INSERT OR UPDATE OR DELETE ON {} FOR EACH ROW EXECUTE FUNCTION same()"

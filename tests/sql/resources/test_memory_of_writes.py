@@ -17,6 +17,7 @@ from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.store.state import provisional_blocks
 from dsdb.txn.transaction import KvTransaction
 from tests.differential.small_sizes import small_bulk_limits
+from tests.sql.resources.measured_calls import measured
 
 INSERT = "INSERT INTO t SELECT g, repeat(md5(g::text), {}) FROM generate_series(1, 400) g"
 
@@ -26,13 +27,6 @@ def client():
     with dsdb.connect(autocommit=True) as opened:
         opened.execute("CREATE TABLE t (id int PRIMARY KEY, doc text)")
         yield opened
-
-
-def measured(monkeypatch, owner, name, measure):
-    """Return a list that gets a measure of each call."""
-    found, function = [], getattr(owner, name)
-    monkeypatch.setattr(owner, name, lambda *arguments: found.append(measure(*arguments)) or function(*arguments))
-    return found
 
 
 def taken_bytes(*_):

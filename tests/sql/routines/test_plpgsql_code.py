@@ -10,7 +10,7 @@ import trio
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql import code
 from dsdb.storage.python_source import recorded_texts
-from tests.sql.test_statement_scripts import replayed
+from tests.sql.golden_scripts import replayed
 
 HOSTILE = "hostile\"'\\{0}\n); raise SystemExit #"
 TEXT = "'" + HOSTILE.replace("'", "''") + "'"

@@ -23,8 +23,8 @@ from tests.node.hosts import simulate
 from tests.seeds import seeds
 from tests.sim.advisory_sessions import open_session
 from tests.sql.conformance import LocalDatabase
-from tests.sql.locks.test_advisory_locks import state_of, two_nodes
-from tests.sql.test_statement_scripts import replayed
+from tests.sql.golden_scripts import replayed
+from tests.sql.locks.waiting_sessions import state_of, two_nodes
 
 TABLES = """SET isolation_mode = strict; CREATE SCHEMA other; GRANT USAGE ON SCHEMA other TO ann;
     CREATE TABLE t (id INT PRIMARY KEY, v TEXT, n INT); INSERT INTO t VALUES (1, 'one', 0), (2, 'two', 0), (10, '', 0), (11, '', 0);

@@ -20,7 +20,7 @@ from dsdb.sql.statements import planning
 from dsdb.sql.statements.plan_cache import UNCOLLECTED_PARTS
 from dsdb.sql.text.comments import split_comments
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
-from tests.sql.statements.test_shared_plans import with_table
+from tests.sql.statements.planned_tables import with_table
 
 LONG = " " * SCANNED_CHARS_MAX
 

@@ -3,38 +3,13 @@
 import pytest
 import trio
 
-from dsdb.sql.errors import SerializationError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError
 from dsdb.sql.session.state import journal
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.statements.transactions import replay
 from dsdb.sql.types.sql_type import BIGINT
 from tests.sql.local_txn import LocalTransaction
-from tests.sql.statements.test_statement_transactions import Client, scenario
-
-READ = "SELECT id FROM t WHERE id = 1"
-TOUCH = "UPDATE t SET n = n + 1 WHERE id = 1"
-"""Conflicts with READ, and changes nothing that it shows."""
-WRITE = "UPDATE t SET n = n + 1 WHERE id = 2"
-
-
-async def conflicts(one: Client, two: Client, statements: str, other: str = TOUCH) -> str | None:
-    """Run a transaction that writes, with another one before its COMMIT.  Return the detail of its 40001, or None after a replay."""
-    counters = one.database.services.replays
-    before = counters.succeeded
-    await one.run(f"BEGIN; {statements}; {WRITE}")
-    await two.run(other)
-    return await commit(one, before)
-
-
-async def commit(one: Client, succeeded: int) -> str | None:
-    try:
-        await one.run("COMMIT")
-    except SerializationError as error:
-        assert one.state.transaction is None
-        return error.detail
-    assert one.database.services.replays.succeeded == succeeded + 1
-    return None
+from tests.sql.statements.two_sessions import READ, TOUCH, WRITE, Client, commit, conflicts, scenario
 
 
 def test_writes_are_computed_again_from_the_new_rows() -> None:

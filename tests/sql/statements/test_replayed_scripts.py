@@ -12,7 +12,7 @@ from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.sql.statements.transactions import replay
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
-from tests.sql.test_statement_scripts import SCRIPTS, replayed
+from tests.sql.golden_scripts import SCRIPTS, replayed
 
 WITH_BLOCKS = [path for path in SCRIPTS if "BEGIN" in (text := path.read_text()) and "-- session" not in text]
 

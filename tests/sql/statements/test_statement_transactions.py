@@ -1,7 +1,6 @@
 """Transactions of several statements: conflicts, savepoints, and catalogue versions."""
 
 import math
-from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
@@ -9,48 +8,9 @@ import trio
 from dsdb.sql.errors import ActiveTransactionError, SqlError
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, PortError, RangeUnavailableError, TransactionRetryError
-from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.table.table_rows import Row
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
-from tests.sql.conformance import LocalDatabase
 from tests.sql.local_txn import LocalTransaction
-
-
-class Client:
-    """A session."""
-
-    def __init__(self, database: LocalDatabase) -> None:
-        self.database = database
-        self.state = SessionState()
-
-    async def run(self, text: str) -> list[Row]:
-        """Run a text, and return the rows of its last statement."""
-        return (await self.database.run(self.state, text))[-1][1]
-
-    async def fail(self, text: str) -> SqlError:
-        """Run a text that must fail, and return its error."""
-        with pytest.raises(SqlError) as caught:
-            await self.run(text)
-        return caught.value
-
-
-def scenario(test: Callable[[Client, Client], Awaitable[None]]) -> Callable[[], None]:
-    """Run a test with two sessions of a database with a table `t` of two rows."""
-
-    def run() -> None:
-        async def main() -> None:
-            database = LocalDatabase()
-            await database.found()
-            one, two = Client(database), Client(database)
-            await one.run("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 10), (2, 20)")
-            try:
-                await test(one, two)
-            finally:
-                database.close()
-
-        trio.run(main)
-
-    return run
+from tests.sql.statements.two_sessions import Client, scenario
 
 
 async def _stale_read(one: Client, two: Client) -> None:

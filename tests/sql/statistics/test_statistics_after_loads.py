@@ -10,7 +10,7 @@ import pytest
 
 from dsdb.driver.cursor import Cursor
 from dsdb.jobs import table_growth
-from tests.node.test_edge_values import Nodes
+from tests.node.threaded_cluster import Nodes
 
 ROWS = 5_000
 CREATE = "CREATE TABLE t (id BIGINT PRIMARY KEY, kind BIGINT); ANALYZE t"

@@ -8,7 +8,7 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.ddl.tables.online import index_backfill
-from tests.sql.ddl.test_column_fill import count_block_rows, write_before
+from tests.sql.ddl.fill_hooks import count_block_rows, write_before
 
 pytestmark = pytest.mark.long
 

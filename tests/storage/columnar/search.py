@@ -10,21 +10,21 @@ import traceback
 import click
 import pytest
 
-from tests.storage.columnar import test_columnar_model as reads
-from tests.storage.columnar import test_merge_changes as merges
-from tests.txn import test_block_changes as transactions
+from tests.storage.columnar.twin_merges import compare_cut_merges, compare_reads_of_block_intents
+from tests.storage.columnar.version_model import KINDS, compare_reads_of_large_values, compare_reads_over_runs, small_limits
+from tests.txn.changed_blocks import compare_random_transactions
 
 
 def run_seed(seed: int) -> None:
-    """Raises the error of the first test that fails."""
-    with reads.small_limits(), pytest.MonkeyPatch.context() as patch:
-        for kind in reads.KINDS:
-            reads.test_reads_over_runs_agree_with_a_plain_list_of_versions(seed, kind)
-        reads.test_reads_of_large_values_agree_with_a_plain_list_of_versions(seed, patch)
-    with pytest.MonkeyPatch.context() as patch:
-        merges.test_a_merge_that_is_cut_and_repeated_writes_the_versions_of_single_puts(seed, patch)
-    merges.test_the_rows_of_block_intents_are_read_as_single_intents(seed)
-    transactions.test_transactions_and_reads_of_the_past_see_what_single_writes_would_give(seed)
+    """Raises the error of the first comparison that fails."""
+    with small_limits(), pytest.MonkeyPatch.context() as patch:
+        for kind in KINDS:
+            compare_reads_over_runs(seed, kind, detaches=False)
+        compare_reads_of_large_values(seed, patch)
+    for compare in (compare_cut_merges, compare_reads_of_block_intents):
+        with pytest.MonkeyPatch.context() as patch:
+            compare(seed, patch)
+    compare_random_transactions(seed)
 
 
 @click.command(help=__doc__)

@@ -14,7 +14,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import VALUE, version_suffix
-from tests.storage.columnar.test_pages_and_runs import LAYOUT, SPAN
+from tests.storage.columnar.byte_rows import LAYOUT, SPAN
 from tests.storage.merged_rows import merge_rows
 
 KEYS, TS = [SPAN.start + bytes([number]) for number in range(200)], Timestamp(5)

@@ -8,7 +8,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
-from tests.storage.columnar.test_dead_spans import Table, key_of
+from tests.storage.columnar.cached_index import Table, key_of
 
 
 def test_each_chunk_of_a_block_with_one_timestamp_is_checked():

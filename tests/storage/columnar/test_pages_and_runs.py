@@ -17,19 +17,17 @@ from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.columnar.format.directory_entry import chunk_key
 from dsdb.storage.columnar.format.pages import PAGE_BYTES
 from dsdb.storage.columnar.rows import FoldedRows
-from dsdb.storage.datum import Kind
-from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
+from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Engine, Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import Span, index_prefix, prefix_span
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View, version_suffix
+from tests.storage.columnar.byte_rows import LAYOUT, SPAN
 from tests.storage.merged_rows import merge_rows
 
-LAYOUT = RowLayout(layout_id=1, columns=(LayoutColumn(column_id=1, kind=Kind.BYTES),))
-SPAN = prefix_span(index_prefix(1, 2, 1))
 NOW = View(Timestamp(1_000))
 
 

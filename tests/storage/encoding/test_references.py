@@ -11,8 +11,7 @@ from dsdb.storage.encoding.references import decode_references, detach, expand, 
 from dsdb.storage.encoding.row_arrow import LayoutColumn, rows_to_batch
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.storage.errors import UnknownLayoutError
-from tests.storage.datum_strategies import column_datums
-from tests.storage.encoding.test_row_codec import layouts
+from tests.storage.datum_strategies import column_datums, layouts
 
 TEXT, BYTES = LayoutColumn(column_id=101, kind=Kind.TEXT), LayoutColumn(column_id=102, kind=Kind.BYTES)
 LIST = LayoutColumn(column_id=103, kind=Kind.ARRAY, element=TEXT)

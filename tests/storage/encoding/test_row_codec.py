@@ -14,17 +14,10 @@ from dsdb.storage.encoding.key_codec import KeyCodec, KeyColumn
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type, datums_to_arrow, field_name, has_nul, rows_to_batch
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for, decode_batches
 from dsdb.storage.errors import CorruptionError, TimeRangeError, UnknownLayoutError, ValueRangeError
-from tests.storage.datum_strategies import COLUMN_SHAPES, column_datums, same_rows, unhurried
+from tests.storage.datum_strategies import COLUMN_SHAPES, column_datums, layouts, same_rows, unhurried
 
 D = decimal.Decimal
 Rows = list[tuple[Datum, ...]]
-
-
-@st.composite
-def layouts(draw: st.DrawFn, layout_id: int = 7, first_column_id: int = 1, most: int = 10) -> RowLayout:
-    shapes = draw(st.lists(COLUMN_SHAPES, max_size=most))
-    columns = tuple(LayoutColumn(column_id=first_column_id + position, **shape) for position, shape in enumerate(shapes))
-    return RowLayout(layout_id=layout_id, columns=columns)
 
 
 def rows_of(layout: RowLayout, most: int = 4) -> st.SearchStrategy[Rows]:

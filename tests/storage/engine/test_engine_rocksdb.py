@@ -22,6 +22,7 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.engine.rocksdb_files import newest_wal
 from dsdb.storage.engine.rocksdb_options import MEMTABLES_MERGED
 from dsdb.storage.errors import CorruptionError, DiskError, DiskFullError, StorageError, StoreFormatError, StoreLockedError, WriteStallError
+from tests.storage.engine.small_disks import small_disk
 from tests.storage.store_copies import copy_open_store
 
 EVERYTHING = (b"", b"\xff" * 32)
@@ -384,21 +385,6 @@ def test_a_stalled_write_raises_and_can_be_repeated(directory: Path) -> None:
     assert count(engine) == written * 30 + 30
     # Near a stall, RocksDB may wait very long before it flushes and closes, so this engine stays open.
     LEFT_OPEN.append(engine)
-
-
-@contextlib.contextmanager
-def small_disk(directory: Path, size_mib: int) -> Iterator[Path]:
-    """Mount a disk of a few MiB during a test."""
-    if os.geteuid() != 0:
-        pytest.skip("mounting a small disk needs root")
-    command = ["mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "tmpfs", str(directory)]
-    mounted = subprocess.run(command, capture_output=True, text=True, check=False)
-    if mounted.returncode:
-        pytest.skip(f"no small disk: {mounted.stderr.strip()}")
-    try:
-        yield directory
-    finally:
-        subprocess.run(["umount", "-l", str(directory)], check=True)
 
 
 def fill(path: Path) -> None:

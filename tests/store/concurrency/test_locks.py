@@ -12,6 +12,7 @@ from dsdb.kv.lock_requests import LockMode, LockWait
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, LockClaim, LockTable
 from dsdb.store.concurrency.wait_graph import Blockers, WaitState, victims
+from tests.sim.planting import check_guard, undo, undoes_a_fix
 
 KEYS = [b"%d" % number for number in range(6)]
 SILENCE_S = 5.0
@@ -313,3 +314,15 @@ def test_claims_that_leave_a_long_queue_do_not_check_the_others(monkeypatch: pyt
         table.withdraw(each, 0)
     table.release(holder.attempt, 0)
     assert (last.state, len(checked)) == (ClaimState.GRANTED, 1)
+
+
+@undoes_a_fix
+def test_planted_the_lock_of_a_dead_gateway_stays_while_its_lease_moves() -> None:
+    plant = undo(LockTable.take_over, "now - lock.silent_s", "now")
+    check_guard(plant, test_the_silence_of_a_holder_goes_on_at_the_next_leaseholder)
+
+
+@undoes_a_fix
+def test_planted_others_wait_for_a_gateway_that_has_restarted() -> None:
+    plant = undo(LockTable._take_from_silent, " or self._is_orphaned(attempt)", "")
+    check_guard(plant, test_a_holder_whose_gateway_has_restarted_loses_its_locks_at_once)

@@ -1,5 +1,7 @@
 """Promises of support when the supported store restarts, and when frames of its earlier runs arrive late."""
 
+from functools import partial
+
 import msgspec
 import pytest
 import trio
@@ -8,6 +10,8 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.store import StoreFrame
 from dsdb.store.shared.messages import SupportRequest
+from tests.sim import protocol_mutants
+from tests.sim.planting import check_guard, undoes_a_fix
 from tests.store.store_cluster import Cluster, simulate
 
 TABLES = RangeId(2)
@@ -125,3 +129,11 @@ def test_followers_elect_a_leader_when_the_restarted_store_asks_for_support_and_
         await cluster.wait_leaseholder(TABLES, but=FIRST)
 
     simulate(3, body)
+
+
+@undoes_a_fix
+def test_planted_a_frame_of_an_earlier_run_ends_the_promise_to_the_current_one() -> None:
+    plant = protocol_mutants.earlier_lives_are_heard
+    check_guard(
+        plant, partial(test_a_late_request_of_an_earlier_run_does_not_end_the_promise_to_the_current_one, request_of_an_unknown_run)
+    )

@@ -14,6 +14,7 @@ from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance.consistency_check import AT_REST, SILENCE_S, RangeCheck
 from dsdb.store.maintenance.range_checksum import Judgement, checksum, judge
 from dsdb.store.state.stored_state import ReplicaKeys
+from tests.store.maintenance.damaged_replicas import problems
 from tests.store.store_cluster import Cluster, simulate
 
 TABLES = RangeId(2)
@@ -59,10 +60,6 @@ def digests(cluster: Cluster) -> set[bytes]:
             found.add(checksum(snapshot, ReplicaKeys(TABLES)))
             snapshot.release()
     return found
-
-
-def problems(check: RangeCheck) -> dict[int, str]:
-    return {found.store_id: found.problem for found in check.replicas if found.problem}
 
 
 async def wait_repaired(cluster: Cluster, old: ReplicaId, store_id: int) -> None:

@@ -8,7 +8,6 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import ClearSpanRequest, ReadRequest, SplitRequest
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.folding import maintenance
-from dsdb.storage.columnar.format.directory_entry import chunk_key
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.readable_rows import Gap, readable_rows
@@ -18,48 +17,16 @@ from dsdb.store.maintenance.salvage import INCOMPLETE, SalvagedRange, salvage
 from dsdb.store.reports.range_load import SplitCandidate, SplitKind
 from dsdb.store.state.stored_state import ReplicaKeys, read_quarantined
 from tests.sim.rotting_engine import RottingEngine
-from tests.store.maintenance.test_folding import CONFIG, RESTED_S, TABLE, TABLES, Known, blocks_on, key, row
+from tests.store.maintenance.damaged_replicas import ROWS, damaged_on, fold_rows, restart
+from tests.store.maintenance.folded_table import CONFIG, TABLE, TABLES, key, row
 from tests.store.store_cluster import Cluster, simulate
 
-ROWS = 64
 FALSE_MARK = "range 2 cannot be read on store 1: chunk 0 of the block at key 1089 is missing"
 """As version 86c58855 wrote it."""
 
 
-async def fold_rows(cluster: Cluster) -> None:
-    """Fill the range, and let all replicas fold it into several blocks."""
-    for store in cluster.network.stores.values():
-        store.folding.layouts = Known()
-    if len(cluster.ids) > 1:
-        await cluster.replicate(TABLES, [2, 3])
-    for number in range(ROWS):
-        await cluster.put(key(number), row(number))
-    await trio.sleep(RESTED_S)
-    assert blocks_on(cluster, 1) > 2
-
-
-async def restart(cluster: Cluster, store_id: int, *, mark: str | None = None, lose_block_of: int | None = None) -> None:
-    """Restart a store.  Meanwhile give its replica a mark, or remove a column from the block of a row."""
-    cluster.engines[StoreId(store_id)].sync()
-    cluster.kill(StoreId(store_id))
-    engine = cluster.engines[StoreId(store_id)]
-    batch = engine.new_batch()
-    if mark is not None:
-        batch.put(Family.META, ReplicaKeys(TABLES).quarantined, mark.encode())
-    if lose_block_of is not None:
-        entry = Blocks(engine).entry_at(key(lose_block_of))
-        batch.delete(Family.BLOCK, chunk_key(entry.last_key, entry.zones[0].slot))
-    engine.write(batch)
-    engine.sync()
-    await cluster.restart(StoreId(store_id))
-
-
 def mark_on(cluster: Cluster, store_id: int) -> str | None:
     return read_quarantined(cluster.engines[StoreId(store_id)], ReplicaKeys(TABLES))
-
-
-def damaged_on(cluster: Cluster, store_id: int) -> float:
-    return cluster.store(store_id).statistics()["replicas_quarantined"]
 
 
 async def failure_of_read(cluster: Cluster, number: int) -> str:

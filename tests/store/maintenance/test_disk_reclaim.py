@@ -16,10 +16,10 @@ from dsdb.storage.engine.freed_spans import SPANS_MAX, FreedSpans, step_end
 from dsdb.storage.engine.port import Family, Freed, TableFile
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.store.maintenance import disk_reclaim
-from tests.jobs.test_cleanup import holds_of
+from tests.jobs.stored_tables import holds_of
 from tests.node.hosts import Hosts, simulate, until
 from tests.sim.node_clients import execute
-from tests.sql.locks.test_advisory_locks import two_nodes
+from tests.sql.locks.waiting_sessions import two_nodes
 
 BLOCK = Family.BLOCK
 FILES = [TableFile(bytes([at]), bytes([at, 255]), 800) for at in range(10)]

@@ -26,10 +26,10 @@ from dsdb.store.state.chunks import open_chunk
 from dsdb.store.state.stored_state import ReplicaKeys, encode, log_prefix
 from tests.sim.rotting_engine import RottingEngine
 from tests.store import store_cluster
-from tests.store.maintenance.test_damage import ROWS, damaged_on, fold_rows, restart
-from tests.store.maintenance.test_folding import CONFIG, RESTED_S, TABLE, TABLES, Known, key, row
+from tests.store.maintenance.damaged_replicas import ROWS, damaged_on, fold_rows, restart
+from tests.store.maintenance.folded_table import CONFIG, RESTED_S, TABLE, TABLES, Known, key, row
 from tests.store.store_cluster import Cluster, simulate
-from tests.store.transactions.test_block_intents import FIRST, LAST, laid
+from tests.store.transactions.block_requests import FIRST, LAST, laid
 from tests.store.txn_desk import LEFT, TxnDesk, on_two_ranges
 
 KEYS = ReplicaKeys(TABLES)

@@ -13,6 +13,8 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import WriteStallError
 from dsdb.store import Store, StoreConfig
+from dsdb.store.leases.ticker import Ticker
+from tests.sim.planting import check_guard, undo, undoes_a_fix
 from tests.store.store_cluster import NEVER, Cluster, simulate
 
 TABLES = RangeId(2)
@@ -416,3 +418,9 @@ def test_a_leader_serves_no_read_while_its_committed_removal_waits_behind_a_larg
             await leader.serve(ReadRequest(TABLES, (b"\x10a",), None))
 
     simulate(2, body)
+
+
+@undoes_a_fix
+def test_planted_a_removed_replica_asks_only_the_voters_that_it_knows() -> None:
+    plant = undo(Ticker._inquire_when_orphaned, ", *replica.removal_notices.values()", "")
+    check_guard(plant, test_a_removed_replica_also_asks_voters_that_it_knows_only_from_a_notice)

@@ -40,10 +40,8 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.snapshots.receiver import SnapshotReceiver
 from dsdb.store.state.commands import MergeStepCommand
 from tests.sim import merge_mutants
+from tests.store.range_changes.merge_steps import ALL, LEFT, RIGHT, attempt_of, freeze, step
 from tests.store.store_cluster import Cluster, descriptor_for, simulate
-
-LEFT, RIGHT = RangeId(2), RangeId(50)
-ALL = (1, 2, 3)
 
 
 def key(number: int) -> bytes:
@@ -58,38 +56,6 @@ async def split(cluster: Cluster) -> MergeAttempt:
     await cluster.call(lambda range_id: SplitRequest(range_id, key(5), RIGHT), key(5))
     await cluster.wait_leaseholder(RIGHT)
     return attempt_of(cluster)
-
-
-def attempt_of(cluster: Cluster) -> MergeAttempt:
-    left, right = (cluster.store(1).descriptor(range_id) for range_id in (LEFT, RIGHT))
-    assert left is not None
-    assert right is not None
-    return MergeAttempt(left.range_id, left.start_key, left.generation, right.range_id, right.start_key, right.generation)
-
-
-async def step(cluster: Cluster, attempt: MergeAttempt, taken: MergeStep) -> MergeStepReply:
-    range_id = attempt.right if taken in (MergeStep.FREEZE, MergeStep.UNFREEZE) else attempt.left
-    with trio.fail_after(10):
-        while True:
-            for number in ALL:
-                try:
-                    reply = await cluster.store(number).serve(MergeStepRequest(range_id, taken, attempt))
-                except KvError:
-                    continue
-                assert isinstance(reply, MergeStepReply)
-                return reply
-            await trio.sleep(0.02)
-
-
-async def freeze(cluster: Cluster, attempt: MergeAttempt) -> FrozenContents:
-    """Begin a merge, wait until all voters of the right range have frozen it, and return its contents."""
-    assert (await step(cluster, attempt, MergeStep.BEGIN)).is_done
-    frozen = await step(cluster, attempt, MergeStep.FREEZE)
-    assert frozen.is_done
-    replies = [await cluster.store(number).serve(ReadFrozenRequest(RIGHT, attempt, frozen.index, with_contents=True)) for number in ALL]
-    assert isinstance(replies[0], ReadFrozenReply)
-    assert replies[0].contents is not None
-    return replies[0].contents
 
 
 async def finish(cluster: Cluster, attempt: MergeAttempt, contents: FrozenContents) -> None:

@@ -18,7 +18,8 @@ from dsdb.storage.versions import INTENT, SUFFIX_BYTES, Version, decode_version
 from dsdb.store.requests import change_reads
 from tests.sim.cold_reads import LOADED, ColdReads
 from tests.sim.rare_events import Hooks
-from tests.store.requests.test_folded_reads import CONFIG, FOLDED, PLAIN, RANGES, RESTED_S, ROWS, Twins, history, key, row, write_over
+from tests.store.maintenance.folded_table import CONFIG, RESTED_S
+from tests.store.requests.twin_tables import FOLDED, PLAIN, RANGES, ROWS, Twins, history, key, row, write_over
 from tests.store.store_cluster import Cluster, simulate
 
 SMALL = msgspec.structs.replace(CONFIG, scan_rows_max=3, scan_read_bytes_max=150)

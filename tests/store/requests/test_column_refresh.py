@@ -12,7 +12,7 @@ from dsdb.storage.columnar.scans.regions import NO_WRITES
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.store import Store
 from dsdb.store.requests.column_refresh import LOOK_S, ColumnRefresh
-from tests.store.maintenance.test_folding import CONFIG, LAYOUT, RESTED_S, TABLE, TABLES, filled, key, row
+from tests.store.maintenance.folded_table import CONFIG, LAYOUT, RESTED_S, TABLE, TABLES, filled, key, row
 from tests.store.store_cluster import Cluster, simulate
 
 COLUMNS = Columns(LAYOUT.columns, {1: LAYOUT}, dictionaries=True, as_narrow=True)

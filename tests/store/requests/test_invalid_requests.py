@@ -42,7 +42,7 @@ from dsdb.store import Store, StoreConfig
 from dsdb.store.evaluation import block_changes, evaluate
 from dsdb.store.range_changes import merge, replica_changes
 from dsdb.store.state.commands import ChangeReplicasCommand
-from tests.store.transactions.test_block_intents import KEYS, block_of
+from tests.store.transactions.block_requests import KEYS, block_of
 from tests.store.txn_desk import BORDER, LEFT, RIGHT, A, B, TxnDesk, X, on_two_ranges
 
 SECOND = ReplicaDescriptor(0, 2, 2)

@@ -13,7 +13,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.store.load.key_sample import KeySample
 from dsdb.store.requests import local_reads
-from tests.store.requests.test_store_requests import TABLES, A, B, C, Desk, on_one_store
+from tests.store.requests.one_store import TABLES, A, B, C, Desk, on_one_store
 from tests.store.txn_desk import TxnDesk, X, on_two_ranges
 
 

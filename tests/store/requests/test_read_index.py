@@ -16,6 +16,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store
+from tests.sim.planting import check_guard, undo, undoes_a_fix
 from tests.store.store_cluster import Cluster, simulate
 from tests.store.txn_desk import LEFT, A, B, C, TxnDesk, X, on_two_ranges
 
@@ -164,3 +165,11 @@ def test_a_replica_that_has_missed_a_split_is_not_read_with_the_index_of_the_rig
         assert isinstance(raised.value.detail, RangeKeyMismatch)
 
     simulate(3, body)
+
+
+@undoes_a_fix
+def test_planted_a_replica_that_has_missed_a_split_serves_a_scan() -> None:
+    plant = undo(
+        ReadIndexSource._ask, "lambda _: request", "lambda desc: VouchRequest(desc.range_id, piece.span, ts, attempt, self._store_id)"
+    )
+    check_guard(plant, test_a_replica_that_has_missed_a_split_is_not_read_with_the_index_of_the_right_side)

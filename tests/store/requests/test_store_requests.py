@@ -1,7 +1,5 @@
 """Answers of a leaseholder to each kind of request, on one store."""
 
-from collections.abc import Awaitable, Callable
-
 import pytest
 import trio
 
@@ -12,19 +10,16 @@ from dsdb.kv.errors import (
     Gone,
     InvalidRequest,
     KeyExists,
-    KvError,
-    KvErrorDetail,
     RangeKeyMismatch,
     RangeNotFound,
     Refused,
 )
-from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, RangeId
+from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.kv.requests import (
     BumpReply,
     ClearSpanRequest,
     CollectGarbageRequest,
     CommitReply,
-    CommitRequest,
     OutcomeReply,
     RaiseMarkReply,
     RaiseMarkRequest,
@@ -33,47 +28,16 @@ from dsdb.kv.requests import (
     RefreshReply,
     RefreshRequest,
     RefuseRequest,
-    Request,
     ScanRequest,
     SplitRequest,
     Write,
 )
 from dsdb.storage.keys import SYSTEM_END, Span, meta_key, point_span
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
-from dsdb.store import Store, StoreConfig
+from dsdb.store import StoreConfig
 from dsdb.store.state.stored_state import decode_descriptor
-from tests.store.store_cluster import Cluster, descriptor_for, simulate
-
-TABLES = RangeId(2)
-A, B, C = b"\x10a", b"\x10b", b"\x10c"
-
-
-class Desk:
-    """One store, with short forms of requests."""
-
-    def __init__(self, cluster: Cluster, store: Store) -> None:
-        self.cluster = cluster
-        self.store = store
-
-    def now(self) -> Timestamp:
-        return self.cluster.oracle.issue()
-
-    def commit(self, *writes: Write, attempt: AttemptId | None = None, **more: object) -> CommitRequest:
-        more.setdefault("first_ts", self.now())
-        more.setdefault("ts", None)
-        return CommitRequest(range_id=TABLES, attempt=attempt or self.cluster.new_attempt(), writes=writes, **more)  # type: ignore[arg-type]
-
-    async def refusal(self, request: Request) -> KvErrorDetail:
-        with pytest.raises(KvError) as caught:
-            await self.store.serve(request)
-        return caught.value.detail
-
-
-def on_one_store(body: Callable[[Desk], Awaitable[None]], config: StoreConfig | None = None) -> None:
-    async def run(cluster: Cluster) -> None:
-        await body(Desk(cluster, await cluster.wait_leaseholder(TABLES)))
-
-    simulate(1, run, config=config)
+from tests.store.requests.one_store import TABLES, A, B, C, Desk, on_one_store
+from tests.store.store_cluster import descriptor_for
 
 
 def test_a_commit_is_answered_alike_however_often_it_comes() -> None:

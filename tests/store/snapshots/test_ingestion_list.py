@@ -8,8 +8,7 @@ from dsdb.storage.engine import log_repair
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from tests.cluster.cut_cluster import wait_until
-from tests.store.snapshots.test_snapshots import key
-from tests.store.snapshots.test_table_files import put, stage
+from tests.store.snapshots.transfers import key, put, stage
 
 
 def test_the_list_of_ingestions_keeps_those_that_the_log_reaches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

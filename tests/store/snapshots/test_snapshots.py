@@ -1,7 +1,6 @@
 """Sending Raft snapshots: in parts, resumed after errors, throttled and checked.  An abandoned one leaves no data."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import aclosing
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import msgspec
@@ -12,79 +11,23 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.engine.port import Family, WriteBatch
-from dsdb.storage.keys import prefix_end
+from dsdb.storage.engine.port import WriteBatch
 from dsdb.store import SnapshotHeader, Store, StoreConfig, StoreFrame, TransportError
-from dsdb.store.maintenance.range_checksum import checksum
+from dsdb.store.peer_inbox import Inbox
 from dsdb.store.raft_loop.loop import PROMPT_BYTES_MAX
 from dsdb.store.replica.replica import StagedSnapshot
 from dsdb.store.reports.replica_reports import LAG_MAX
 from dsdb.store.snapshots.receiver import EXPIRY_FACTOR
-from dsdb.store.state.stored_state import ReplicaKeys, staging_prefix
+from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.store.snapshots.transfers import SMALL, TABLES, Chunks, Meddler, become_alike, key, staged
 from tests.store.store_cluster import Cluster, HoldableDisk, simulate
 
-TABLES = RangeId(2)
 ROWS = 400
-SMALL = StoreConfig(snapshot_chunk_bytes=9_500, snapshot_part_bytes=12_000, snapshot_file_bytes_min=15_000, snapshot_file_bytes_max=50_000)
-"""Chunks of 32 rows, two in each part, and five in a file."""
-Chunks = AsyncIterator[bytes]
-
-
-def key(number: int) -> bytes:
-    return b"\x10%08d" % number
 
 
 async def fill(cluster: Cluster, size_bytes: int = 300) -> None:
     for number in range(ROWS):
         await cluster.put(key(number), b"%d" % number * (size_bytes // len(b"%d" % number)))
-
-
-def staged(cluster: Cluster, store_id: int) -> int:
-    prefix, engine = staging_prefix(TABLES), cluster.engines[StoreId(store_id)]
-    return len(engine.staged) + sum(len(keys) for keys, _ in engine.scan(Family.META, prefix, prefix_end(prefix)))
-
-
-async def become_alike(cluster: Cluster, stores: tuple[int, ...]) -> None:
-    def are_alike() -> bool:
-        found = set()
-        for number in stores:
-            snapshot = cluster.engines[StoreId(number)].snapshot()
-            found.add(checksum(snapshot, ReplicaKeys(TABLES)))
-            snapshot.release()
-        return len(found) == 1
-
-    await cluster.eventually(are_alike)
-
-
-class Meddler:
-    """Changes the Raft snapshots that a store sends."""
-
-    def __init__(self, cluster: Cluster, store_id: int = 1) -> None:
-        self.firsts: list[int] = []
-        """Number of the first chunk of each part that was sent."""
-        self.sent = 0
-        """Number of chunks that were delivered."""
-        self.change: Callable[[int, list[bytes]], list[bytes]] = lambda _, chunks: chunks
-        """Takes the number of a part and its chunks, and returns the chunks to deliver."""
-        self.loses_reply_of = 0
-        self._wire = cluster.wires[StoreId(store_id)]
-        self._send = self._wire.send_snapshot
-        self._wire.send_snapshot = self.send_snapshot  # type: ignore[method-assign]  # intercept the sender
-
-    async def send_snapshot(self, to: StoreId, header: SnapshotHeader, chunks: Chunks) -> None:
-        self.firsts.append(header.first_chunk)
-        call = len(self.firsts)
-        carried = self.change(call, [chunk async for chunk in chunks])
-
-        async def stream() -> AsyncGenerator[bytes, None]:
-            for chunk in carried:
-                self.sent += 1
-                yield chunk
-
-        async with aclosing(stream()) as streamed:
-            await self._send(to, header, streamed)
-        if call == self.loses_reply_of:
-            raise TransportError("the reply was lost")
 
 
 @pytest.mark.parametrize("is_staged", [False, True])
@@ -463,3 +406,9 @@ def test_a_returned_store_is_not_up_to_date_until_it_has_the_data() -> None:
         assert has.applied >= last.applied - LAG_MAX
 
     simulate(3, body, config=msgspec.structs.replace(SMALL, log_keep_entries=10, log_absence_s=0.01))
+
+
+@undoes_a_fix
+def test_planted_a_voter_that_has_skipped_a_split_cannot_vote() -> None:
+    plant = undo(Inbox._take_stray, "answers_vote=isinstance(message, Vote)", "answers_vote=False")
+    check_guard(plant, partial(test_a_store_that_missed_a_split_completes_the_quorum_of_the_right_side, 3))

@@ -11,27 +11,16 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from dsdb.kv.ids import StoreId
 from dsdb.storage.engine.log_repair import read_note
-from dsdb.storage.engine.port import Family, StagedFile
+from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.engine.rocksdb_files import newest_wal
-from dsdb.store import Store, StoreConfig
+from dsdb.store import Store
 from dsdb.store.snapshots.receiver import finish_installations
-from dsdb.store.state.stored_state import Installing, ReplicaKeys, encode, read_quarantined
+from dsdb.store.state.stored_state import Installing, encode, read_quarantined
 from tests.storage.store_copies import copy_open_store
-from tests.store.snapshots.test_snapshots import TABLES, become_alike, key, staged
+from tests.store.snapshots.transfers import FILES, KEYS, TABLES, THIRD, become_alike, key, put, stage, staged, write
 from tests.store.store_cluster import Cluster, simulate
-
-FILES = StoreConfig(
-    snapshot_chunk_bytes=2_000, snapshot_file_bytes_min=3_000, snapshot_file_bytes_max=7_000, log_bytes_max=2_000, log_absence_s=0.01
-)
-THIRD, KEYS = StoreId(3), ReplicaKeys(TABLES)
-
-
-async def write(cluster: Cluster, letter: bytes) -> None:
-    for number in range(12):
-        await cluster.put(key(number), letter * 1_000)
 
 
 async def outdate_third(cluster: Cluster) -> None:
@@ -41,20 +30,6 @@ async def outdate_third(cluster: Cluster) -> None:
     cluster.network.isolate(THIRD, cluster.ids)
     await trio.sleep(2)
     await write(cluster, b"b")
-
-
-def stage(engine: RocksEngine, *keys: bytes) -> StagedFile:
-    writer = engine.stage_file(Family.DELTA, "2-0")
-    writer.add(keys, [b"staged"] * len(keys))
-    writer.sync()
-    writer.finish()
-    return StagedFile(Family.DELTA, "2-0", keys[0], keys[-1])
-
-
-def put(engine: RocksEngine, family: Family, at: bytes, value: bytes) -> None:
-    batch = engine.new_batch()
-    batch.put(family, at, value)
-    engine.write(batch)
 
 
 def test_rocksdb_ingests_a_new_replica_and_one_over_old_rows(tmp_path: Path) -> None:

@@ -21,8 +21,7 @@ from dsdb.store import Store
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.snapshots.receiver import finish_installations
 from dsdb.store.state.stored_state import Installing, encode, read_quarantined
-from tests.store.snapshots.test_snapshots import TABLES, become_alike, key
-from tests.store.snapshots.test_table_files import FILES, KEYS, THIRD, put, stage, write
+from tests.store.snapshots.transfers import FILES, KEYS, TABLES, THIRD, become_alike, key, put, stage, write
 from tests.store.store_cluster import Cluster, simulate
 
 LINK_CALLS = {"x86_64": (86, 265), "aarch64": (37,)}

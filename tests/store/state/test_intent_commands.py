@@ -21,7 +21,7 @@ from dsdb.store.state.commands import (
     ResolveCommand,
     StageCommand,
 )
-from tests.store.state.test_state_machine import ONE, TERM, TWO, Bench
+from tests.store.state.machine_bench import ONE, TERM, TWO, Bench
 
 K, L = b"k", b"l"
 STAGING, COMMITTED, ABORTED = TxnStatus.STAGING, TxnStatus.COMMITTED, TxnStatus.ABORTED

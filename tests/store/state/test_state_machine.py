@@ -5,17 +5,14 @@ import random
 import msgspec
 import pytest
 
-from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
+from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Gone, RangeKeyMismatch, Refused, Unavailable
-from dsdb.kv.ids import AttemptId, NodeId, RangeId, StoreId
+from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.requests import CollectGarbageReply, CommitReply, OutcomeReply, RaiseMarkReply, SplitReply
-from dsdb.raft.messages import Membership, ReplicaId
-from dsdb.storage import mvcc
-from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.raft.messages import ReplicaId
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import View
 from dsdb.store.raft_loop.large_commands import PART_WRITES, put_commit_part
 from dsdb.store.state.commands import (
     CollectGarbageCommand,
@@ -24,42 +21,8 @@ from dsdb.store.state.commands import (
     RaiseMarkCommand,
     RefuseCommand,
     SplitCommand,
-    decode_command,
-    encode_command,
 )
-from dsdb.store.state.state_machine import Result, StateMachine
-from dsdb.store.state.stored_state import ReplicaKeys, ReplicatedState, read_replicated
-
-TERM = 6
-ONE, TWO = AttemptId(b"1" * 16), AttemptId(b"2" * 16)
-
-
-class Bench:
-    """A state machine with its own engine, which applies one command at a time."""
-
-    def __init__(self) -> None:
-        self.engine = MemoryEngine()
-        replica = ReplicaDescriptor(ReplicaId(1), NodeId(1), StoreId(1))
-        self.desc = RangeDescriptor(RangeId(2), b"a", b"z", 1, (replica,), ReplicaId(2))
-        self.keys = ReplicaKeys(RangeId(2))
-        state = ReplicatedState(descriptor=self.desc, membership=Membership(voters=(ReplicaId(1),)))
-        self.machine = StateMachine(self.engine, self.keys, state)
-        self.index = 10
-
-    def apply(self, command: Command, *, term: int = TERM) -> Result:
-        self.index += 1
-        batch = self.engine.new_batch()
-        result = self.machine.apply(batch, self.index, term, decode_command(encode_command(command)))
-        self.machine.put_applied(batch)
-        self.engine.write(batch)
-        return result
-
-    def value(self, key: bytes) -> bytes | None:
-        return mvcc.get_many(self.engine, [key], View(Timestamp(10**6)))[0]
-
-    def reload(self) -> None:
-        state = read_replicated(self.engine, self.keys) or self.machine.state
-        self.machine = StateMachine(self.engine, self.keys, state)
+from tests.store.state.machine_bench import ONE, TERM, TWO, Bench
 
 
 def commit(attempt: AttemptId, ts: int, key: bytes = b"k", value: bytes = b"v", *, first_ts: int = 50, floor: int = 0) -> CommitCommand:

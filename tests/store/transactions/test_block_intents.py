@@ -1,59 +1,36 @@
 """Block intents, request by request (rule 33): uncommitted columnar blocks of a bulk load."""
 
-from collections.abc import Sequence
-
-import pyarrow as pa
 import pytest
 import trio
 
 from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, LockNotAvailable
-from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, RecordReply, ResolveSpansRequest, TxnMeta
+from dsdb.kv.intent_requests import LayBlockRequest, RecordReply, ResolveSpansRequest, TxnMeta
 from dsdb.kv.lock_requests import LockedReadRequest
 from dsdb.kv.requests import BumpReply, ClearSpanRequest, RefreshReply, RefreshRequest, ScanRequest, SplitRequest, TransferLeaseRequest
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.blocks.provisional import encode_rows, put_chunks, put_entry
+from dsdb.storage.columnar.blocks.provisional import put_chunks, put_entry
 from dsdb.storage.columnar.folding.maintenance import verify
 from dsdb.storage.columnar.format.directory_entry import decode_entry
-from dsdb.storage.datum import Kind
-from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.requests import intent_request_server
-from tests.store.transactions.test_flushes import LEFT_SPAN, begin, commit, lay, own, resolve
+from tests.store.transactions.block_requests import (
+    ABOVE,
+    BELOW,
+    BETWEEN,
+    FIRST,
+    KEYS,
+    LAST,
+    block_of,
+    engine_of,
+    laid,
+    lay_block,
+    open_blocks,
+    value,
+)
+from tests.store.transactions.flush_requests import LEFT_SPAN, begin, commit, lay, own, resolve
 from tests.store.txn_desk import BORDER, COMMITTED, LEFT, A, TxnDesk, X, on_two_ranges
-
-LAYOUT = RowLayout(layout_id=7, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))
-KEYS = (b"\x10b", b"\x10d", b"\x10f")
-FIRST, LAST = KEYS[0], KEYS[-1]
-BETWEEN, BELOW, ABOVE = b"\x10c", b"\x10a", b"\x10g"
-
-
-def value(number: int) -> bytes:
-    return codec_for(LAYOUT).encode([number])
-
-
-def block_of(keys: Sequence[bytes]) -> tuple[bytes, tuple[bytes, ...]]:
-    return encode_rows(keys, LAYOUT, [pa.array(range(len(keys)), pa.int64())])
-
-
-async def lay_block(desk: TxnDesk, meta: TxnMeta, ts: Timestamp, keys: Sequence[bytes] = KEYS, sequence: int = 1) -> Timestamp | None:
-    entry, chunks = block_of(keys)
-    reply = await desk.call(keys[0], lambda range_id: LayBlockRequest(range_id, meta, ts, sequence, keys[0], keys[-1], entry, chunks))
-    assert isinstance(reply, LayBlockReply)
-    return reply.ts
-
-
-async def laid(desk: TxnDesk) -> tuple[TxnMeta, Timestamp]:
-    meta = desk.meta()
-    await begin(desk, meta)
-    ts = await lay_block(desk, meta, desk.now())
-    assert ts is not None
-    return meta, ts
-
-
-def engine_of(desk: TxnDesk, store_id: int = 1):  # type: ignore[no-untyped-def]  # of the memory engine
-    return desk.cluster.engines[desk.cluster.ids[store_id - 1]]
 
 
 def folded(desk: TxnDesk, store_id: int = 1) -> list[tuple[bytes, int]]:
@@ -65,10 +42,6 @@ def folded(desk: TxnDesk, store_id: int = 1) -> list[tuple[bytes, int]]:
 
 def chunks_left(desk: TxnDesk, store_id: int = 1) -> int:
     return sum(len(keys) for keys, _ in engine_of(desk, store_id).scan(Family.BLOCK, b"", b"\xff"))
-
-
-def open_blocks(desk: TxnDesk, store_id: int = 1) -> int:
-    return len(desk.cluster.store(store_id)._replicas[LEFT].machine.provisional)
 
 
 def test_a_block_intent_becomes_a_block_at_the_commit() -> None:

@@ -1,47 +1,23 @@
 """Block intents among other rows (rule 48), at moments that whole transactions hardly hit."""
 
-from collections.abc import Awaitable, Sequence
 from typing import Any
 
 import pytest
 import trio
 
-from dsdb.kv.errors import Conflict, KvError, Unavailable
-from dsdb.kv.intent_requests import LayBlockRequest, LayChangesRequest, TxnMeta
+from dsdb.kv.errors import Conflict, Unavailable
+from dsdb.kv.intent_requests import LayBlockRequest
 from dsdb.kv.lock_requests import LockedReadRequest, LockMode
 from dsdb.kv.requests import CommitRequest, ReadRequest, Write
-from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.errors import WriteStallError
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import Timestamp
 from dsdb.store.evaluation import validation
 from dsdb.store.requests import commits, intent_request_server
-from tests.store.transactions.test_block_intents import BELOW, FIRST, KEYS, LAST, block_of, engine_of, laid, value
-from tests.store.transactions.test_flushes import begin, commit, lay, own, resolve
+from tests.store.transactions.block_requests import BELOW, FIRST, KEYS, LAST, block_of, changes, committed, engine_of, laid, refused, value
+from tests.store.transactions.flush_requests import begin, lay, own, resolve
 from tests.store.txn_desk import LEFT, TxnDesk, on_two_ranges
 
 MIDDLE = KEYS[1]
-
-
-def changes(meta: TxnMeta, ts: Timestamp, keys: Sequence[bytes], sequence: int = 1) -> LayChangesRequest:
-    """Return a request that puts rows, unless they have changed since `ts`."""
-    block = LayBlockRequest(LEFT, meta, ts, sequence, keys[0], keys[-1], *block_of(keys))
-    return LayChangesRequest(LEFT, block, bytes([RowAction.PUT]) * len(keys), 0, is_checked=True)
-
-
-async def committed(desk: TxnDesk, keys: Sequence[bytes]) -> tuple[TxnMeta, Timestamp]:
-    """Commit a block intent, and leave it unresolved."""
-    meta = desk.meta()
-    await begin(desk, meta)
-    await (await desk.store()).serve(changes(meta, desk.now(), keys))
-    await commit(desk, meta, ts := desk.now())
-    return meta, ts
-
-
-async def refused(request: Awaitable[Any], reason: type) -> None:
-    with pytest.raises(KvError) as raised:
-        await request
-    assert type(raised.value.detail) is reason
 
 
 @pytest.mark.parametrize("what", ["a block", "a refresh"])

@@ -3,7 +3,7 @@
 import pytest
 
 from dsdb.kv.errors import IntentInTheWay, KvError, Unavailable
-from tests.store.transactions.test_block_intents import laid, open_blocks
+from tests.store.transactions.block_requests import laid, open_blocks
 from tests.store.txn_desk import TxnDesk, X, on_two_ranges
 
 

@@ -1,23 +1,16 @@
 """Transactions that flush intents before their commit, request by request (rules 27 to 29)."""
 
-from collections.abc import Mapping
-
 import pytest
 import trio
 
 from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, NotLeaseholder, RangeKeyMismatch
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import (
-    BeginTxnRequest,
-    PrewriteReply,
-    PrewriteRequest,
     Pusher,
     PushRequest,
     RecordReply,
     ResolveSpansRequest,
     RollBackRequest,
-    SpansReply,
-    StageRequest,
     TxnMeta,
     TxnStatus,
 )
@@ -25,7 +18,6 @@ from dsdb.kv.lock_requests import KeepLocksRequest
 from dsdb.kv.requests import (
     BumpReply,
     CommitRequest,
-    ReadRequest,
     RefreshRequest,
     ScanRequest,
     SplitRequest,
@@ -34,65 +26,16 @@ from dsdb.kv.requests import (
 )
 from dsdb.ranges.router import CALL_TIMEOUT_S
 from dsdb.storage import mvcc
-from dsdb.storage.keys import Span, key_after, point_span
+from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.evaluation.intents import SLICE_KEYS
 from dsdb.store.requests import intent_request_server
 from dsdb.store.state import open_intents
 from dsdb.store.transactions.conflicts import READ_THROUGH_MIN
-from tests.store.txn_desk import ABORTED, BORDER, COMMITTED, GONE, LEFT, PUSHED, A, B, C, TxnDesk, X, Y, on_two_ranges
+from tests.store.transactions.flush_requests import LEFT_SPAN, RIGHT_SPAN, begin, commit, lay, own, resolve, roll_back
+from tests.store.txn_desk import ABORTED, BORDER, COMMITTED, GONE, LEFT, PUSHED, A, B, C, TxnDesk, X, on_two_ranges
 
 PENDING = TxnStatus.PENDING
-LEFT_SPAN, RIGHT_SPAN = Span(A, BORDER), Span(BORDER, key_after(Y))
-
-
-async def begin(desk: TxnDesk, meta: TxnMeta, *spans: Span) -> RecordReply:
-    reply = await desk.call(meta.anchor, lambda range_id: BeginTxnRequest(range_id, meta, spans or (LEFT_SPAN,)))
-    assert isinstance(reply, RecordReply)
-    return reply
-
-
-async def lay(
-    desk: TxnDesk,
-    meta: TxnMeta,
-    ts: Timestamp,
-    writes: Mapping[bytes, bytes | None],
-    sequence: int = 1,
-    *marks: int,
-    absent: bool = False,
-) -> Timestamp:
-    keys = tuple(sorted(writes))
-    values = tuple(writes[key] for key in keys)
-    flags = b"\x01" * len(keys) if absent else b""
-    reply = await desk.call(
-        keys[0], lambda range_id: PrewriteRequest(range_id, meta, ts, keys, values, sequence, marks, flags, ts if absent else None)
-    )
-    assert isinstance(reply, PrewriteReply)
-    return reply.ts
-
-
-async def roll_back(desk: TxnDesk, meta: TxnMeta, to: int, sequence: int, span: Span = LEFT_SPAN) -> Timestamp:
-    reply = await desk.call(span.start, lambda range_id: RollBackRequest(range_id, meta, (span,), to, sequence))
-    assert isinstance(reply, SpansReply)
-    assert not reply.rest
-    return reply.ts
-
-
-async def commit(desk: TxnDesk, meta: TxnMeta, ts: Timestamp, *spans: Span) -> RecordReply | BumpReply:
-    reply = await desk.call(meta.anchor, lambda range_id: StageRequest(range_id, meta, ts, (), is_final=True, spans=spans or (LEFT_SPAN,)))
-    assert isinstance(reply, RecordReply | BumpReply)
-    return reply
-
-
-async def resolve(desk: TxnDesk, meta: TxnMeta, commit_ts: Timestamp | None, span: Span = LEFT_SPAN) -> None:
-    reply = await desk.call(span.start, lambda range_id: ResolveSpansRequest(range_id, meta.attempt, (span,), commit_ts))
-    assert isinstance(reply, SpansReply)
-    assert not reply.rest
-
-
-async def own(desk: TxnDesk, meta: TxnMeta, key: bytes, ts: Timestamp) -> bytes | None:
-    reply = await desk.call(key, lambda range_id: ReadRequest(range_id, (key,), ts, meta.attempt))
-    return reply.values[0]  # type: ignore[no-any-return]  # the desk's replies are of any kind
 
 
 async def push(desk: TxnDesk, meta: TxnMeta, ts: Timestamp, pusher: Pusher, *, abort: bool = True) -> RecordReply:

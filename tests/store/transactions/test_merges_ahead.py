@@ -19,10 +19,9 @@ from tests.seeds import SCALE
 from tests.sim.protocol_sim import simulate
 from tests.sim.rotting_engine import RottingEngine
 from tests.store import store_cluster
-from tests.store.maintenance.test_damage import restart
-from tests.store.transactions.test_block_intents import value
-from tests.store.transactions.test_blocks_among_rows import committed
-from tests.store.transactions.test_flushes import LEFT_SPAN
+from tests.store.maintenance.damaged_replicas import restart
+from tests.store.transactions.block_requests import committed, value
+from tests.store.transactions.flush_requests import LEFT_SPAN
 from tests.store.txn_desk import LEFT, TxnDesk, on_two_ranges
 
 KEYS = [b"\x10k%02d" % number for number in range(20)]
