@@ -8,49 +8,42 @@ from pathlib import Path
 
 import pytest
 
-from tests.house_rules import (
-    FUNCTION_LINES_MAX,
-    IMPORT_PROGRAM,
-    MODULE_LINES_MAX,
-    OVERSIZED,
-    ROOT,
-    RULES,
-    SERVER_MODULES,
-    TOP_LEVEL,
-    Rule,
-    Tree,
-    cores_have_no_clock,
-    deferred_names_are_only_called,
-    errors_are_ascii,
-    errors_are_caught_by_name,
-    everything_public_has_a_docstring,
+from tests.house_rules import RULES
+from tests.house_rules.characters import errors_are_ascii, possessive_groups_are_guarded, readers_know_only_ascii, unicode_has_one_version
+from tests.house_rules.compiler import (
     facts_are_declared,
-    files_are_short,
+    only_the_binder_reads_parse_trees,
+    printed_sql_is_not_parsed,
+    types_are_asked_not_named,
+)
+from tests.house_rules.determinism import cores_have_no_clock, sets_are_sorted_before_use
+from tests.house_rules.imports import (
+    IMPORT_PROGRAM,
+    SERVER_MODULES,
+    deferred_names_are_only_called,
     imports_are_spelled_in_full,
-    imports_go_down,
-    imports_have_no_circle,
-    jobs_work_through_their_claims,
     libraries_are_declared,
-    names_say_something,
-    no_event_loop_sleeps,
     no_file_imports_a_test,
     nothing_is_pickled,
-    only_the_binder_reads_parse_trees,
+)
+from tests.house_rules.layers import imports_go_down, imports_have_no_circle, sibling_folders_have_no_circle
+from tests.house_rules.prose import (
     pages_name_what_is_there,
     pages_use_standard_terms,
-    pauses_read_snapshots,
-    possessive_groups_are_guarded,
-    printed_sql_is_not_parsed,
     prose_names_modules_that_exist,
-    read_tree,
-    readers_know_only_ascii,
-    sets_are_sorted_before_use,
-    sibling_folders_have_no_circle,
     text_is_finished,
     the_top_level_is_complete,
-    types_are_asked_not_named,
-    unicode_has_one_version,
 )
+from tests.house_rules.readability import (
+    FUNCTION_LINES_MAX,
+    MODULE_LINES_MAX,
+    OVERSIZED,
+    everything_public_has_a_docstring,
+    files_are_short,
+    names_say_something,
+)
+from tests.house_rules.tasks import errors_are_caught_by_name, jobs_work_through_their_claims, no_event_loop_sleeps, pauses_read_snapshots
+from tests.house_rules.tree import ROOT, TOP_LEVEL, Rule, Tree, read_tree
 
 
 @pytest.fixture(scope="module")
@@ -233,7 +226,7 @@ def plant(root: Path, path: str, text: str) -> Tree:
 
 @pytest.mark.parametrize(("rule", "path", "text", "line"), PLANTED, ids=[f"{planted[0].__name__}-{planted[1]}" for planted in PLANTED])
 def test_a_planted_fault_is_found(rule: Rule, path: str, text: str, line: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.house_rules.TYPE_TESTERS_MAX", 0)
+    monkeypatch.setattr("tests.house_rules.compiler.TYPE_TESTERS_MAX", 0)
     faults = list(rule(plant(tmp_path, path, text)))
     assert faults, f"{rule.__name__} does not see it"
     where = path.split("/")[0] if rule is the_top_level_is_complete else path

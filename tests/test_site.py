@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from tests.house_rules import LINK
+from tests.house_rules.prose import LINK
 
 ROOT = Path(__file__).parents[1]
 DOCS = ROOT / "docs"

@@ -12,7 +12,7 @@ from dsdb.sql.ddl.core.ways import Way, ways_of_edit
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements import executor
-from tests.house_rules import ROOT
+from tests.house_rules.tree import ROOT
 from tests.sql.ddl.abandoned_jobs import abandon, table_of, take_over
 from tests.sql.ddl.two_gateways import Client, run
 
