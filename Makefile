@@ -105,9 +105,9 @@ guests: $(STAMP) ## dsdb before, after and beside other libraries in one process
 ## Simulations (a seed repeats its run)
 
 sim: $(STAMP) ## one seed each of Raft, the transaction protocol and whole nodes
-	$(RUN) tests.sim.raft_sim $(ARGS)
-	$(RUN) tests.sim.protocol_sim $(ARGS)
-	$(RUN) tests.sim.node_sim $(ARGS)
+	$(RUN) tests.sim.raft.raft_sim $(ARGS)
+	$(RUN) tests.sim.protocol.protocol_sim $(ARGS)
+	$(RUN) tests.sim.nodes.node_sim $(ARGS)
 
 sim-many: $(STAMP) ## seed after seed of every simulator, for 90 minutes in all
 	$(RUN) tests.verify simulators --minutes 90 $(ARGS)
@@ -116,16 +116,16 @@ explore: $(STAMP) ## each fault at each step of each long operation; ARGS may na
 	$(RUN) tests.sim.explorer $(ARGS)
 
 link-sim: $(STAMP) ## break one link after another, with everything that crosses it
-	$(RUN) tests.sim.link_sim $(SEARCH)
+	$(RUN) tests.sim.features.link_sim $(SEARCH)
 
 doomed: $(STAMP) ## what transactions see while their node pauses and others abort them
-	$(RUN) tests.sim.doomed_sim $(SEARCH)
+	$(RUN) tests.sim.features.doomed_sim $(SEARCH)
 
 exchange-sim: $(STAMP) ## generated queries on all nodes, with any exchanges and a fault in the middle
-	$(RUN) tests.sim.exchange_sim $(SEARCH)
+	$(RUN) tests.sim.features.exchange_sim $(SEARCH)
 
 missed-changes: $(STAMP) ## statements at a node that has missed the withdrawal of a privilege or definition
-	$(RUN) tests.sim.missed_changes $(SEARCH)
+	$(RUN) tests.sim.features.missed_changes $(SEARCH)
 
 mutants: $(STAMP) ## plant each fault in its simulator, and search for it
 	$(RUN) tests.sim.mutants $(ARGS)

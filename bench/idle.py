@@ -3,7 +3,7 @@
 All clusters run at the same time, with the same tables, whose leases are spread.  The exit code is 1 if any node takes more than
 TIMES_MAX the time of the lone one.
 
-Not here: the counts of wake-ups and messages (`tests/sim/test_idle_cluster`).
+Not here: the counts of wake-ups and messages (`tests/sim/loads/test_idle_cluster`).
 """
 
 import sys

@@ -1,6 +1,6 @@
 """The kinds of statements whose round trips are counted, their tables, and the places of gateway, leases and oracle.
 
-`tests/sim/test_slow_links.py` runs the same statements in simulated time.
+`tests/sim/scenarios/test_slow_links.py` runs the same statements in simulated time.
 """
 
 from typing import NamedTuple

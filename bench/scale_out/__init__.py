@@ -4,5 +4,5 @@ __main__ ─▶ worker ─▶ procedure ─▶ clients ─▶ loads
                          ├─▶ virtual         nodes on virtual processors
                          └─▶ slowed ─▶ node  real processes, slowed equally
 
-`tests/sim/scale_out.py` counts the messages of the same loads without a compiler.
+`tests/sim/loads/scale_out.py` counts the messages of the same loads without a compiler.
 """

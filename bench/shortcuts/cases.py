@@ -1,4 +1,4 @@
-"""The load that suits each shortcut best.  `tests/sim/test_shortcuts.py` counts the round trips of the same statements.
+"""The load that suits each shortcut best.  `tests/sim/scenarios/test_shortcuts.py` counts the round trips of the same statements.
 
     node 1   the oracle, and the leaseholder of `central`
     node 2   the leaseholder of `rates` and `accounts`

@@ -21,7 +21,7 @@ from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.txn import KvTransaction
 from tests.backup.backup_files import change_manifest
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.advisory_sessions import LockSession, open_session
+from tests.sim.features.advisory_sessions import LockSession, open_session
 
 
 class Scene:

@@ -8,7 +8,7 @@ from dsdb.storage.keys import KEY_MAX, SYSTEM_END, system_key, table_prefix
 from dsdb.store.load.range_settings import StoredSettings
 from tests.coordinator.range_listings import index
 from tests.node.hosts import Host, Hosts, simulate, until
-from tests.sim.node_clients import execute
+from tests.sim.nodes.clients.node_clients import execute
 
 TABLES = range(50, 62)
 PLACED = 56

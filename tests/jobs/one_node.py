@@ -6,7 +6,7 @@ from typing import Any
 from dsdb.env import Address
 from dsdb.sql.session.state.session_state import SessionState
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.node_clients import all_rows
+from tests.sim.nodes.clients.node_clients import all_rows
 
 
 async def run(host: Host, text: str, session: SessionState | None = None) -> list[tuple[Any, ...]]:

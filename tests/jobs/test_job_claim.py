@@ -12,7 +12,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.writes import TxnWrites
 from tests.jobs.one_node import on_one_node, run
 from tests.node.hosts import Host
-from tests.sim.planting import nothing
+from tests.sim.mutants.planting import nothing
 
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 20), 0; ALTER TABLE t SPLIT AT VALUES (10)"
 STATE = "SELECT (SELECT sum(n) FROM t), (SELECT count(*) FROM pg_class WHERE relname = 'u')"

@@ -11,7 +11,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.store.requests import removals
 from tests.checkers.large_values import stored_names
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.node_clients import execute
+from tests.sim.nodes.clients.node_clients import execute
 
 
 async def with_a_deleted_value(hosts: Hosts) -> tuple[Host, Node]:

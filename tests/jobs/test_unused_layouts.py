@@ -12,7 +12,7 @@ from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.errors import SqlError
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 
 CYCLES = LAYOUTS_MIN + 4
 AGE_S = 10

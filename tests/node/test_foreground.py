@@ -11,7 +11,7 @@ from dsdb.scheduler import SHARE_MIN, Scheduler
 from dsdb.session.backlog import CREDIT_S_MAX, Backlog
 from dsdb.session.session import SHORT_S
 from tests.node.hosts import Hosts, simulate
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.sql.locks.waiting_sessions import Background, two_nodes
 
 

@@ -10,7 +10,7 @@ import dsdb
 from dsdb.env import Address
 from dsdb.env.clock import SystemClock
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.sql_clients import Session
+from tests.sim.nodes.clients.sql_clients import Session
 
 
 @pytest.mark.parametrize("down_s", [0.0, 60.0])

@@ -9,7 +9,7 @@ from dsdb.env import Address
 from dsdb.protocol.postgres.frames import message
 from tests.node.hosts import Host, Hosts, simulate
 from tests.session.postgres_client import COPY_DONE, Client, query, text
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 
 
 def test_copy_reads_and_writes_rows(caplog: pytest.LogCaptureFixture) -> None:

@@ -10,7 +10,7 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.session.log_ins import Client
 from dsdb.sql.errors import CannotConnectNowError
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
-from tests.sim.sql_clients import Session
+from tests.sim.nodes.clients.sql_clients import Session
 
 OPERATOR, APPLICATION = Client(), Client(requires_quorum=True)
 

@@ -11,7 +11,7 @@ from dsdb.sql.ports.cluster import process_id
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.node.protocol_clients import values
 from tests.session.postgres_client import Client, query
-from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
 
 
 def test_process_ids_have_31_bits() -> None:

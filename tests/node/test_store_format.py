@@ -8,7 +8,7 @@ from dsdb.env import Address
 from dsdb.storage import formats
 from dsdb.store import read_identity
 from tests.node.hosts import Host, Hosts, simulate, until
-from tests.sim.sql_clients import Session
+from tests.sim.nodes.clients.sql_clients import Session
 
 
 async def _has_format(host: Host, format: int) -> bool:

@@ -11,7 +11,7 @@ import pytest
 
 from dsdb.raft.node import RaftNode
 from tests.raft.script import SCRIPTS, replay
-from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)

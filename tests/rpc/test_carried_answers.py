@@ -13,9 +13,9 @@ from dsdb.rpc import NotSent, Peers, ReplyLost, send_queue
 from dsdb.rpc.send_queue import AnswerCarrier
 from tests.rpc.echo_service import ECHO, TELL, Answer, Ask, TrioClock
 from tests.rpc.three_peers import A, B, three_nodes, until
-from tests.sim import simulated_poller
 from tests.sim.network import Pipe
-from tests.sim.simulated_poller import PolledNetwork, SimEpoll
+from tests.sim.nodes import simulated_poller
+from tests.sim.nodes.simulated_poller import PolledNetwork, SimEpoll
 from tests.sim.simulated_time import run_in_simulated_time
 
 

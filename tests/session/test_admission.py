@@ -22,7 +22,7 @@ from dsdb.timeline import Purpose, spending
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.protocol_clients import connect, values
 from tests.session.postgres_client import query
-from tests.sim.advisory_sessions import LockSession
+from tests.sim.features.advisory_sessions import LockSession
 from tests.sim.simulated_time import event_heap
 from tests.sql.locks.waiting_sessions import two_nodes
 

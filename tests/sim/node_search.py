@@ -1,9 +1,9 @@
 """Command line of the simulators of nodes and of the protocol: runs one seed, or searches for failing seeds and shrinks the first one.
 
-    python -m tests.sim.node_sim --seed N [--seconds S] [--faults a,b] [--clients a,b] [--switches] [--keep FILE] [--verbose]
-    python -m tests.sim.node_sim --search MINUTES [--seed N] [--seconds S] …
+    python -m tests.sim.nodes.node_sim --seed N [--seconds S] [--faults a,b] [--clients a,b] [--switches] [--keep FILE] [--verbose]
+    python -m tests.sim.nodes.node_sim --search MINUTES [--seed N] [--seconds S] …
 
-`tests.sim.protocol_sim` takes the same options (`protocol_search`).
+`tests.sim.protocol.protocol_sim` takes the same options (`protocol_search`).
 
     failing seed ─▶ fewer seconds ─▶ fewer faults ─▶ fewer clients ─▶ smallest command that still fails
 """
@@ -20,7 +20,7 @@ from typing import ClassVar
 import msgspec
 import trio
 
-from tests.sim import node_faults, node_sim
+from tests.sim.nodes import node_faults, node_sim
 from tests.sim.random_switches import random_switches
 from tests.sim.rare_events import RARE
 
@@ -48,7 +48,7 @@ class Run(msgspec.Struct, frozen=True):
     switches: bool = False
     """Switch shortcuts off and on at random."""
 
-    module: ClassVar[str] = "tests.sim.node_sim"
+    module: ClassVar[str] = "tests.sim.nodes.node_sim"
     usual_seconds: ClassVar[float] = 20.0
     rare: ClassVar[tuple[str, ...]] = RARE
     """Rare events that a search should see."""

@@ -13,7 +13,9 @@ from tests.sim.simulated_time import run_in_simulated_time
 ROOT = Path(__file__).parent.parent.parent
 SCRIPT = """
 import logging
-from tests.sim import node_sim, protocol_sim, raft_sim
+from tests.sim.nodes import node_sim
+from tests.sim.protocol import protocol_sim
+from tests.sim.raft import raft_sim
 
 logging.disable(logging.CRITICAL)  # hide the log lines of nodes that die
 run = raft_sim.simulate(3, 3)

@@ -21,7 +21,7 @@ from dsdb.store.maintenance.salvage import SalvagedRange, salvage
 from dsdb.store.raft_loop import large_commands
 from dsdb.store.requests import removals
 from tests.checkers.large_values import check_large_values, stored_names
-from tests.sim import large_value_mutants
+from tests.sim.mutants import large_value_mutants
 from tests.store.large_value_model import KEYS, detached, plain, run_model
 from tests.store.maintenance.damaged_replicas import problems
 from tests.store.maintenance.folded_table import TABLE, TABLES

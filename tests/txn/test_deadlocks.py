@@ -14,7 +14,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.wait_graph import Blockers, WaitGraph, session_party
 from dsdb.store.transactions.lock_waits import LockWaits
 from dsdb.txn.locking.deadlocks import DeadlockDetector, WaitsRequest
-from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
 from tests.txn import three_ranges
 from tests.txn.filtered_tables import TABLES, Sessions
 

@@ -34,7 +34,7 @@ from dsdb.txn.read_spans import spans_of_keys
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.small_clusters import cluster as start_nodes
 from tests.node.small_clusters import on_one_node
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.store.transactions.block_requests import LAYOUT
 from tests.txn.directed import A, B, C, D, World, run
 from tests.txn.three_ranges import ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write  # noqa: F401 (a fixture)

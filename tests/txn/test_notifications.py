@@ -1,4 +1,4 @@
-"""LISTEN and NOTIFY over PostgreSQL's protocol, in simulated time.  `tests.sim.notify_clients` adds random faults."""
+"""LISTEN and NOTIFY over PostgreSQL's protocol, in simulated time.  `tests.sim.nodes.clients.notify_clients` adds random faults."""
 
 import pytest
 import trio

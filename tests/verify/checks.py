@@ -29,7 +29,7 @@ class Check(NamedTuple):
 
 @cache
 def _mutants() -> list[str]:
-    from tests.sim.mutants import planted
+    from tests.sim.mutants.search import planted
 
     return [fault.name for fault in planted()]
 
@@ -56,27 +56,28 @@ def _suite(name: str, minutes: float) -> Check:
 
 
 _SIMULATORS = {
-    "raft": "raft_sim",
-    "protocol": "protocol_sim",
-    "protocol-elastic": "protocol_sim --elastic",
-    "protocol-ingests": "protocol_sim --ingests",
-    "protocol-elastic-ingests": "protocol_sim --elastic --ingests",
-    "protocol-retiring": "protocol_sim --add retiring",
-    "protocol-one-machine": "protocol_sim --add retiring,single",
-    "protocol-lag": "protocol_sim --add lag",
-    "protocol-wide": "protocol_sim --elastic --ingests --add wide",
-    "protocol-stall": "protocol_sim --elastic --ingests --add stall",
-    "protocol-large": "protocol_sim --elastic --ingests --add large",
-    "protocol-cold": "protocol_sim --elastic --ingests --add cold",
-    "nodes": "node_sim",
-    "nodes-cold": "node_sim --faults cold,crash,transfer,storm,split,splits,merges",
-    "missed-changes": "missed_changes",
-    "six-nodes": "node_sim --hosts 6",
-    "protocol-switches": "protocol_sim --switches",
-    "nodes-switches": "node_sim --hosts 4 --switches",
-    "read-switches": "read_sim --switches",
-    **{name: f"{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "poller", "publication", "read")},
-    **{name.replace("_", "-"): f"{name}_sim" for name in ("doomed", "exchange", "migration_waits")},
+    "raft": "raft.raft_sim",
+    "protocol": "protocol.protocol_sim",
+    "protocol-elastic": "protocol.protocol_sim --elastic",
+    "protocol-ingests": "protocol.protocol_sim --ingests",
+    "protocol-elastic-ingests": "protocol.protocol_sim --elastic --ingests",
+    "protocol-retiring": "protocol.protocol_sim --add retiring",
+    "protocol-one-machine": "protocol.protocol_sim --add retiring,single",
+    "protocol-lag": "protocol.protocol_sim --add lag",
+    "protocol-wide": "protocol.protocol_sim --elastic --ingests --add wide",
+    "protocol-stall": "protocol.protocol_sim --elastic --ingests --add stall",
+    "protocol-large": "protocol.protocol_sim --elastic --ingests --add large",
+    "protocol-cold": "protocol.protocol_sim --elastic --ingests --add cold",
+    "nodes": "nodes.node_sim",
+    "nodes-cold": "nodes.node_sim --faults cold,crash,transfer,storm,split,splits,merges",
+    "missed-changes": "features.missed_changes",
+    "six-nodes": "nodes.node_sim --hosts 6",
+    "protocol-switches": "protocol.protocol_sim --switches",
+    "nodes-switches": "nodes.node_sim --hosts 4 --switches",
+    "poller": "nodes.poller_sim",
+    "read-switches": "features.read_sim --switches",
+    **{name: f"features.{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "publication", "read")},
+    **{name.replace("_", "-"): f"features.{name}_sim" for name in ("doomed", "exchange", "migration_waits")},
 }
 _COMPARISONS = (
     *("compare_calls", "compare_queries", "pg_dump", "pitfalls", "fuzz", "text_forms", "rewrites", "grammar", "cliffs"),

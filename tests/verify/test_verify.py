@@ -89,7 +89,7 @@ def test_pages_and_results_are_no_code(root: Path, file: str, is_code: bool) -> 
 @pytest.mark.parametrize(
     "output",
     [
-        "tests.sim.node_sim: 3 seeds from 70, 0.25 seeds/s; failing: none\n  never seen: nothing",
+        "tests.sim.nodes.node_sim: 3 seeds from 70, 0.25 seeds/s; failing: none\n  never seen: nothing",
         "seeds 70 to 72: {'equal': 9}",
         "rounds 70.0 to 70.2: {}",
         "1.0 minutes, 3 lives from seed 70, 600 steps, 0 kinds of faults",

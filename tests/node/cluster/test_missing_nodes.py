@@ -18,8 +18,8 @@ from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError, UnknownOutco
 from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
-from tests.sim.planting import check_guard, undo, undoes_a_fix
-from tests.sim.sql_clients import Session
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
+from tests.sim.nodes.clients.sql_clients import Session
 
 
 @pytest.mark.long

@@ -17,7 +17,7 @@ from dsdb.storage.keys import EVERYTHING
 from dsdb.storage.timestamp import Timestamp
 from tests.coordinator.range_listings import index
 from tests.node.hosts import Host, Hosts, simulate, until
-from tests.sim.node_clients import execute
+from tests.sim.nodes.clients.node_clients import execute
 
 
 async def with_three_ranges(hosts: Hosts) -> tuple[Host, Node]:

@@ -12,9 +12,9 @@ from dsdb.sql.catalog.jobs.schema_jobs import JobState
 from dsdb.sql.ddl.tables.online import job_states
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.sequences.client import Sequences
-from tests.sim import doomed_mutants
-from tests.sim.change_mutants import rewrite
-from tests.sim.planting import nothing
+from tests.sim.mutants import doomed_mutants
+from tests.sim.mutants.change_mutants import rewrite
+from tests.sim.mutants.planting import nothing
 
 
 class Mutant(NamedTuple):

@@ -7,9 +7,9 @@ import trio
 
 from tests.checkers.history import Violation
 from tests.node.hosts import Host, until
-from tests.sim import index_entries
 from tests.sim.explorer.cluster import TRANSIENT, Answer, Cluster
 from tests.sim.explorer.steps import Steps
+from tests.sim.nodes.clients import index_entries
 
 CANCELLED = "57014"
 

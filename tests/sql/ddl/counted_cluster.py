@@ -9,7 +9,7 @@ from dsdb.rpc.peer import Peers
 from dsdb.storage.keys import META_PREFIX
 from dsdb.store.replica.replica import Replica
 from tests.node.hosts import Host, Hosts
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 
 
 async def three_nodes(hosts: Hosts, mode: str):

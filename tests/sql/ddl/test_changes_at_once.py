@@ -10,7 +10,7 @@ from dsdb.sql.catalog.node_lease import NodeLease
 from dsdb.sql.ddl import graph
 from dsdb.sql.ddl.tables import table_change
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.sql.ddl.counted_cluster import count_calls, count_traffic, three_nodes, version_at
 from tests.sql.locks.waiting_sessions import Background, state_of
 

@@ -9,7 +9,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.txn import KvTransaction
 from tests.node.hosts import simulate
 from tests.session.postgres_client import Client, query
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.sql.ddl.three_sessions import ended, scenario
 from tests.sql.locks.waiting_sessions import state_of, two_nodes
 

@@ -3,7 +3,7 @@
 import trio
 
 from tests.node.hosts import simulate
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.sql.locks.waiting_sessions import Background, two_nodes
 
 

@@ -1,4 +1,4 @@
-"""Advisory locks across nodes: waits, their order, deadlocks, and the end of a node.  `tests/sim/advisory_sim.py` adds faults."""
+"""Advisory locks across nodes: waits, their order, deadlocks, and the end of a node.  `tests/sim/features/advisory_sim.py` adds faults."""
 
 import pytest
 import trio
@@ -8,7 +8,7 @@ from dsdb.sql.locks.keeper import HOLD_S, LockKeeper
 from dsdb.sql.locks.lock_rows import LockLease, put_lease, read_leases
 from dsdb.storage.timestamp import Timestamp
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.advisory_sessions import LockSession, open_session
+from tests.sim.features.advisory_sessions import LockSession, open_session
 from tests.sql.locks.waiting_sessions import SOON_S, Background, state_of, two_nodes
 
 

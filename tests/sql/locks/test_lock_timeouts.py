@@ -5,7 +5,7 @@ import trio
 
 from dsdb.jobs.idle_watches import IDLE_S
 from tests.node.hosts import Hosts, simulate
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.sql.locks.waiting_sessions import state_of, two_nodes
 
 ALONE = (

@@ -7,7 +7,7 @@ from dsdb.jobs.idle_watches import IDLE_S
 from dsdb.sql.catalog.catalog_rows import read_watches
 from dsdb.sql.catalog.lock_modes import LockMode
 from tests.node.hosts import Hosts, simulate
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.sql.locks.waiting_sessions import Background, state_of, two_nodes
 
 MODES = [mode.name.replace("_", " ") for mode in LockMode]

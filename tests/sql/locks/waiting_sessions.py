@@ -7,7 +7,7 @@ import trio
 from dsdb.env import Address
 from dsdb.sql.errors import SqlError
 from tests.node.hosts import Host, Hosts
-from tests.sim.advisory_sessions import LockSession, open_session
+from tests.sim.features.advisory_sessions import LockSession, open_session
 
 SOON_S = 0.1
 """Long enough for a wake-up, and too short for a poll."""

@@ -15,7 +15,7 @@ from dsdb.sql.routines.frame import Frame
 from dsdb.sql.statements import planning
 from dsdb.txn import KvTransaction
 from tests.node.hosts import Host, simulate
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 
 ROWS = 5
 OBJECTS = (

@@ -19,7 +19,7 @@ from dsdb.sql.sequences.issuer import AHEAD_MIN, SequenceRequest
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from tests.node.hosts import Host, Hosts, copied, has_replicas, simulate, until
-from tests.sim.node_clients import all_rows
+from tests.sim.nodes.clients.node_clients import all_rows
 
 INSERT = "INSERT INTO t DEFAULT VALUES RETURNING id"
 NEXT = "SELECT nextval('s')"

@@ -6,7 +6,7 @@ import trio
 from dsdb.env import Address
 from dsdb.sql.errors import FailedTransactionError, SqlError
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.sql_clients import Session
+from tests.sim.nodes.clients.sql_clients import Session
 
 LOCK = "SELECT n FROM t WHERE id = 1 FOR UPDATE NOWAIT"
 

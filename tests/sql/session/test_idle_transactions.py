@@ -4,7 +4,7 @@ import trio
 
 from dsdb.env import Address
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.sql_clients import Session
+from tests.sim.nodes.clients.sql_clients import Session
 
 
 def test_a_transaction_that_was_idle_for_long_commits() -> None:

@@ -21,7 +21,7 @@ from dsdb.sql.statements.transactions.session_transaction import SessionTransact
 from dsdb.sql.types.sql_type import UNKNOWN
 from tests.node.hosts import simulate
 from tests.seeds import seeds
-from tests.sim.advisory_sessions import open_session
+from tests.sim.features.advisory_sessions import open_session
 from tests.sql.conformance import LocalDatabase
 from tests.sql.golden_scripts import replayed
 from tests.sql.locks.waiting_sessions import state_of, two_nodes

@@ -26,7 +26,7 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import IntentsFoundError, View
 from dsdb.store.shared.snapshot_scan import SnapshotScan
 from tests.seeds import counts
-from tests.sim import dead_span_mutants
+from tests.sim.mutants import dead_span_mutants
 from tests.storage.columnar.cached_index import ALL, LAYOUTS, NUMBER, OTHER, OWN, Table, codec, key_of
 
 COLUMNS = Columns((NUMBER,), LAYOUTS)

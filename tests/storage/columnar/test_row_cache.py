@@ -20,7 +20,7 @@ from dsdb.storage.errors import CorruptionError, DiskFullError
 from dsdb.storage.keys import Span, index_prefix, point_span, prefix_span
 from dsdb.storage.versions import Intent, IntentsFoundError, View
 from tests.seeds import SCALE
-from tests.sim import row_cache_mutants
+from tests.sim.mutants import row_cache_mutants
 from tests.storage.columnar.cached_index import OTHER, OWN, Table, codec, key_of
 
 KEYS = [key_of(number) for number in range(16)]

@@ -12,7 +12,7 @@ from dsdb.kv.lock_requests import LockMode, LockWait
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, LockClaim, LockTable
 from dsdb.store.concurrency.wait_graph import Blockers, WaitState, victims
-from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
 
 KEYS = [b"%d" % number for number in range(6)]
 SILENCE_S = 5.0

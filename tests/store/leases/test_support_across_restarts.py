@@ -10,8 +10,8 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.store import StoreFrame
 from dsdb.store.shared.messages import SupportRequest
-from tests.sim import protocol_mutants
-from tests.sim.planting import check_guard, undoes_a_fix
+from tests.sim.mutants import protocol_mutants
+from tests.sim.mutants.planting import check_guard, undoes_a_fix
 from tests.store.store_cluster import Cluster, simulate
 
 TABLES = RangeId(2)

@@ -18,7 +18,7 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.store.maintenance import disk_reclaim
 from tests.jobs.stored_tables import holds_of
 from tests.node.hosts import Hosts, simulate, until
-from tests.sim.node_clients import execute
+from tests.sim.nodes.clients.node_clients import execute
 from tests.sql.locks.waiting_sessions import two_nodes
 
 BLOCK = Family.BLOCK

@@ -14,7 +14,7 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.lock_requests import mode_of_write
 from dsdb.kv.requests import CommitRequest, Write
 from dsdb.store.concurrency.lock_table import LockClaim
-from tests.sim.simulated_poller import SimEpoll
+from tests.sim.nodes.simulated_poller import SimEpoll
 from tests.sim.simulated_time import event_heap, run_in_simulated_time
 from tests.store.store_cluster import Cluster
 

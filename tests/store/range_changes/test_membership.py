@@ -14,7 +14,7 @@ from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import WriteStallError
 from dsdb.store import Store, StoreConfig
 from dsdb.store.leases.ticker import Ticker
-from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
 from tests.store.store_cluster import NEVER, Cluster, simulate
 
 TABLES = RangeId(2)

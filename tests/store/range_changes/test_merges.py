@@ -39,7 +39,7 @@ from dsdb.store import StoreConfig
 from dsdb.store.replica.replica import Replica
 from dsdb.store.snapshots.receiver import SnapshotReceiver
 from dsdb.store.state.commands import MergeStepCommand
-from tests.sim import merge_mutants
+from tests.sim.mutants import merge_mutants
 from tests.store.range_changes.merge_steps import ALL, LEFT, RIGHT, attempt_of, freeze, step
 from tests.store.store_cluster import Cluster, descriptor_for, simulate
 

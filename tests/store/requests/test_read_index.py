@@ -16,7 +16,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store
-from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
 from tests.store.store_cluster import Cluster, simulate
 from tests.store.txn_desk import LEFT, A, B, C, TxnDesk, X, on_two_ranges
 

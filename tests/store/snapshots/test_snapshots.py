@@ -18,7 +18,7 @@ from dsdb.store.raft_loop.loop import PROMPT_BYTES_MAX
 from dsdb.store.replica.replica import StagedSnapshot
 from dsdb.store.reports.replica_reports import LAG_MAX
 from dsdb.store.snapshots.receiver import EXPIRY_FACTOR
-from tests.sim.planting import check_guard, undo, undoes_a_fix
+from tests.sim.mutants.planting import check_guard, undo, undoes_a_fix
 from tests.store.snapshots.transfers import SMALL, TABLES, Chunks, Meddler, become_alike, key, staged
 from tests.store.store_cluster import Cluster, HoldableDisk, simulate
 

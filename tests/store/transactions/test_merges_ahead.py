@@ -16,7 +16,7 @@ from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance import folding
 from dsdb.store.shared import merges_ahead
 from tests.seeds import SCALE
-from tests.sim.protocol_sim import simulate
+from tests.sim.protocol.protocol_sim import simulate
 from tests.sim.rotting_engine import RottingEngine
 from tests.store import store_cluster
 from tests.store.maintenance.damaged_replicas import restart
