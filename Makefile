@@ -73,6 +73,9 @@ lint: $(STAMP) ## ruff, the format and mypy
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 
+check: lint ## lint, the house rules, and the quick tests nearest to what differs from HEAD, or from the commit in ARGS
+	nearest=$$($(RUN) tests.nearest $(ARGS)) && $(RUN) pytest $(call TIME_LIMIT,300) -m "not long" tests/test_house.py $$nearest
+
 CLIENTS_CODE := -p dsdb.driver -p dsdb.files -m dsdb.errors -p dsdb.sqlalchemy -p dsdb.cli.shell $(addprefix -m dsdb.cli.,main import_export dump node_commands range_commands cert)
 platforms: $(STAMP) ## the types of all code as on macOS, and those of the clients as on Windows
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
