@@ -605,26 +605,39 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
         return {("owner", descriptor.owner_table_id, "")}
     if not isinstance(descriptor, TableDescriptor):
         return set()
-    schema_id = schema_of(descriptor)
-    indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes) if index.name}
-    constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
-    constraints |= {("constraint", schema_id, each.not_null.name) for each in descriptor.columns if each.not_null and each.not_null.name}
-    if descriptor.query is None:
-        unnamed = [each for each in descriptor.columns if each.is_required and not (each.hidden or (each.not_null and each.not_null.name))]
-        constraints |= {("not null", schema_id, generated_name(descriptor.name, each.name, "not_null")) for each in unnamed}
-    nested = [column.type for column in descriptor.columns if column.type.element is not None or column.type.fields is not None]
-    row_type_ids = {each.row_type_id for type_ in nested for each in types_within(type_)}
-    children = {("child", number, "") for number in descriptor.referenced_by}
-    parents = set() if descriptor.partition_of is None else {("partition", descriptor.partition_of.parent_id, "")}
-    if descriptor.inherits_from:
-        parents = {("inheritor", number, "") for number in descriptor.inherits_from}
-    references = [*descriptor.references, *[each for policy in descriptor.policies for each in policy.references]]
-    if descriptor.rules:
-        references += [rule.target for rule in descriptor.rules if rule.target is not None]
-    used = {
-        ("used", number, "") for number in (*[key.parent_id for key in descriptor.foreign_keys], *[each.table_id for each in references])
-    }
-    return indexes | constraints | children | parents | used | {("row type", number, "") for number in row_type_ids if number}
+    return _mentioned_names(descriptor) | _mentioned_tables(descriptor) | _mentioned_row_types(descriptor)
+
+
+def _mentioned_names(table: TableDescriptor) -> set[_Mention]:
+    """Return the names that a table's indexes and constraints take in its schema, and the default names of its NOT NULLs."""
+    schema_id = schema_of(table)
+    found = {("index", schema_id, index.name) for index in (table.primary, *table.indexes) if index.name}
+    found |= {("constraint", schema_id, each.name) for each in table.row_constraints}
+    for column in table.columns:
+        if column.not_null and column.not_null.name:
+            found.add(("constraint", schema_id, column.not_null.name))
+        elif table.query is None and column.is_required and not column.hidden:
+            found.add(("not null", schema_id, generated_name(table.name, column.name, "not_null")))
+    return found
+
+
+def _mentioned_tables(table: TableDescriptor) -> set[_Mention]:
+    """Return the tables that refer to a table, its parents, and those that its foreign keys, query, policies and rules use."""
+    found = {("child", number, "") for number in table.referenced_by}
+    if table.inherits_from:
+        found |= {("inheritor", number, "") for number in table.inherits_from}
+    elif table.partition_of is not None:
+        found.add(("partition", table.partition_of.parent_id, ""))
+    references = [*table.references, *[each for policy in table.policies for each in policy.references]]
+    if table.rules:
+        references += [rule.target for rule in table.rules if rule.target is not None]
+    used = [*[key.parent_id for key in table.foreign_keys], *[each.table_id for each in references]]
+    return found | {("used", number, "") for number in used}
+
+
+def _mentioned_row_types(table: TableDescriptor) -> set[_Mention]:
+    nested = [column.type for column in table.columns if column.type.element is not None or column.type.fields is not None]
+    return {("row type", each.row_type_id, "") for type_ in nested for each in types_within(type_) if each.row_type_id}
 
 
 def _changed_mentions(old: AnyDescriptor | None, new: AnyDescriptor | None) -> set[_Mention]:

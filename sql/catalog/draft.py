@@ -325,20 +325,34 @@ def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: _Key
     seen: the catalogue of the draft.  A constant may have been written as a number that no object has.  others: what has
     changed beside the draft, if that is known.  Its statements have checked the rest.
     """
-    holders = [new for _, new in changes.values() if isinstance(new, TableDescriptor | Member)]
     drops = [old for old, new in changes.values() if old is not None and (new is None or isinstance(old, DatabaseDescriptor))]
-    changed = [applied.table_by_id(number) or applied.member(number) for _, number in others or ()] if drops else []
-    holders += filter(None, changed)
-    for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}) if others is None else ():
-        holders += [*[each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)], *applied.members(database_id)]
+    holders = [new for _, new in changes.values() if isinstance(new, TableDescriptor | Member)]
+    if drops:
+        holders += _unchecked_holders(drops, applied, others)
     before = {number for (kind, number), (old, _) in changes.items() if old is not None and kind != "role"}
     before.update([labels.type_id for old in drops if isinstance(old, DatabaseDescriptor) for labels in old.types])
     for holder in holders:
         yield
-        for number in needed_ids(holder):
-            if (number in before or place_and_name(number, seen)) and place_and_name(number, applied) is None:
-                message = f'could not serialize access: an object that "{holder.name}" uses was dropped at the same time'
-                raise SerializationError(message, hint=_AGAIN)
+        _check_needed(holder, before, seen, applied)
+
+
+def _unchecked_holders(drops: Iterable[AnyDescriptor], applied: Catalog, others: _Keys | None) -> list[TableDescriptor | Member]:
+    """Return the tables and members that may have begun to use what a draft drops.  others: as of `_check_needs`."""
+    if others is not None:
+        return list(filter(None, [applied.table_by_id(number) or applied.member(number) for _, number in others]))
+    holders: list[TableDescriptor | Member] = []
+    for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}):
+        holders += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
+        holders += applied.members(database_id)
+    return holders
+
+
+def _check_needed(holder: TableDescriptor | Member, before: Collection[int], seen: Catalog, applied: Catalog) -> None:
+    """Check that each object which one table or member needs, and which has existed, still exists.  before: ids that the draft changes."""
+    for number in needed_ids(holder):
+        if (number in before or place_and_name(number, seen)) and place_and_name(number, applied) is None:
+            message = f'could not serialize access: an object that "{holder.name}" uses was dropped at the same time'
+            raise SerializationError(message, hint=_AGAIN)
 
 
 def _unchecked_tables(database_id: int, applied: Catalog, others: _Keys | None) -> list[TableDescriptor]:
@@ -359,16 +373,18 @@ def _check_configurations(changes: Changes, own: Catalog, others: Catalog, appli
             old, new = seen.member(number), applied.member(number)
             if not has_same_lexemes(old, new):
                 raise changed_by_others(new if seen is own else table, others)
-    # A mapping has copies of its dictionaries' options.
     for number in changed:
-        members = applied.members_of_kind(number, ConfigurationDescriptor.KIND)
-        for each in [each for each in members if isinstance(each, ConfigurationDescriptor)]:
-            values = {value for _, listed in each.mapping for value in listed}
-            if any(
-                isinstance(used, DictionaryDescriptor) and value_of_dictionary(used) not in values
-                for used in map(applied.member, needed_ids(each))
-            ):
-                raise changed_by_others(each, applied)
+        _check_mappings(number, applied)
+
+
+def _check_mappings(database_id: int, applied: Catalog) -> None:
+    """Check that the copies of dictionaries' options, which the mappings of configurations hold, are up to date."""
+    members = applied.members_of_kind(database_id, ConfigurationDescriptor.KIND)
+    for configuration in [each for each in members if isinstance(each, ConfigurationDescriptor)]:
+        values = {value for _, listed in configuration.mapping for value in listed}
+        for used in map(applied.member, needed_ids(configuration)):
+            if isinstance(used, DictionaryDescriptor) and value_of_dictionary(used) not in values:
+                raise changed_by_others(configuration, applied)
 
 
 def _check_domains(changes: Changes, applied: Catalog, others: _Keys | None) -> Iterator[None]:

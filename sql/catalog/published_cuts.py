@@ -14,7 +14,7 @@ from collections.abc import Set
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog import Catalog, Changes
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import Cut, stored_rows
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
@@ -30,20 +30,26 @@ def edited_with_cuts(draft: CatalogDraft, editor: CatalogEditor, written: Set[in
     """Return a draft with an editor's changes, and the cuts that they need.  written: ids of the tables that were written before."""
     edited, changes = draft.edited(editor), editor.changes
     before, after = draft.catalog, edited.catalog
-    found = {each.table_id: each for kind, number in changes if kind == "table" for each in before.family(number)}
-    for old, new in changes.values():
-        if isinstance(changed := old or new, PublicationDescriptor | SchemaDescriptor) and _has_publications(
-            changed.database_id, before, after
-        ):
-            ids = [*written, *[cut.table_id for cut in draft.cuts], *[number for kind, number in draft.changes if kind == "table"]]
-            found |= {each.table_id: each for each in before.in_order(before.tables_among(ids)) if not each.is_view}
-    tables = [each for each in found.values() if each.partition_key is None and _needs_cut(each, draft, after, written)]
+    concerned = _concerned_tables(draft, changes, after, written)
+    tables = [each for each in concerned if each.partition_key is None and _needs_cut(each, draft, after, written)]
     if not tables:
         return msgspec.structs.replace(edited, uncut=draft.uncut.union(changes))
     news = {key: before.descriptor(*key) for key in sorted(draft.uncut) if key[0] != "role"}
     rows = stored_rows({key: new for key, new in news.items() if not has_temporary({key: (None, new)}, before)})
     cuts = [Cut(table.table_id, table.rows_id, () if at else rows) for at, table in enumerate(tables)]
     return msgspec.structs.replace(edited, cuts=(*draft.cuts, *cuts), uncut=frozenset(changes))
+
+
+def _concerned_tables(draft: CatalogDraft, changes: Changes, after: Catalog, written: Set[int]) -> list[TableDescriptor]:
+    """Return the changed tables with their descendants.  A changed publication or schema concerns all that the transaction has touched."""
+    before = draft.catalog
+    found = {each.table_id: each for kind, number in changes if kind == "table" for each in before.family(number)}
+    for old, new in changes.values():
+        changed = old or new
+        if isinstance(changed, PublicationDescriptor | SchemaDescriptor) and _has_publications(changed.database_id, before, after):
+            ids = [*written, *[cut.table_id for cut in draft.cuts], *[number for kind, number in draft.changes if kind == "table"]]
+            found |= {each.table_id: each for each in before.in_order(before.tables_among(ids)) if not each.is_view}
+    return list(found.values())
 
 
 def _has_publications(database_id: int, *versions: Catalog) -> bool:

@@ -267,8 +267,7 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
     found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, default_class(type_, method)))
     default = default if default is not None and default.is_default else None
     if not name and default is None and ACCESS_METHODS[method].finds_nearest:
-        own = (each for each in OPERATOR_CLASSES.values() if (each.method, each.type_oid) == (method, entry_of(type_).oid))
-        found = next((each for each in own if each.is_default), None)
+        found = _own_default(method, type_)
         name = "" if found is None else found.name
     if not name:
         if default is None and not ACCESS_METHODS[method].is_ordered:
@@ -277,16 +276,29 @@ def checked_class(name: str, method: str, type_: SqlType) -> str:
                 hint="You must specify an operator class for the index or define a default operator class for the data type.",
             )
         return ""
-    if found is None and ACCESS_METHODS[method].finds_nearest and name.startswith(("bit_", "sparsevec_")):
-        raise FeatureNotSupportedError(f'operator class "{name}" is not supported', hint="Index the vectors themselves.")
     if found is None:
+        if ACCESS_METHODS[method].finds_nearest and name.startswith(("bit_", "sparsevec_")):
+            raise FeatureNotSupportedError(f'operator class "{name}" is not supported', hint="Index the vectors themselves.")
         raise UndefinedObjectError(f'operator class "{name}" does not exist for access method "{method}"')
-    ordering = ordering_class(type_)
-    is_alike = entry_of(type_).name in _TEXTS and (name.startswith("bpchar") or name == "varchar_ops")
-    is_alike |= entry_of(type_).name == "citext" and found.type_oid == entry_of(TEXT).oid
-    if not is_alike and found.type_oid not in (entry_of(type_).oid, ordering and ordering.type_oid, default and default.type_oid):
+    if not _accepts(name, found.type_oid, type_, default):
         raise DatatypeMismatchError(f'operator class "{name}" does not accept data type {type_.general_name}')
     return "" if found is default else name
+
+
+def _own_default(method: str, type_: SqlType) -> OperatorClass | None:
+    """Return the default class that a method has for exactly this type."""
+    own = (each for each in OPERATOR_CLASSES.values() if (each.method, each.type_oid) == (method, entry_of(type_).oid))
+    return next((each for each in own if each.is_default), None)
+
+
+def _accepts(name: str, class_type_oid: int, type_: SqlType, default: OperatorClass | None) -> bool:
+    """Tell whether a class takes a type: its own, a related text type, or one whose ordering or default class is for the same type."""
+    ordering, entry = ordering_class(type_), entry_of(type_)
+    if entry.name in _TEXTS and (name.startswith("bpchar") or name == "varchar_ops"):
+        return True
+    if entry.name == "citext" and class_type_oid == entry_of(TEXT).oid:
+        return True
+    return class_type_oid in (entry.oid, ordering and ordering.type_oid, default and default.type_oid)
 
 
 def has_brin_class(type_: SqlType) -> bool:

@@ -13,11 +13,11 @@ import msgspec
 
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.catalog.code.named_types import types_within
-from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.indexed_routines import indexed_routine_ids, reached
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.sql_type import SqlType, TypeName
 
 _CORRECTED = deferrable_pattern(r"jsonb?_typeof|jsonb_path_|@\?|@@|make_timestamptz|\bFF[1-6]\b|\bMSK\b", re.IGNORECASE)
 """What the texts of such expressions contain.  A name that merely looks so costs speed until REINDEX, never a row."""
@@ -76,14 +76,32 @@ def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodi
     text = " ".join([*_texts(index), *bodies])
     named = [column for column in table.columns if not (text + column.name).isascii() or column.name.lower() in text.lower()]
     types = [column.type for column in named if re.search(rf"(?<!\w){re.escape(column.name)}(?!\w)", text)]
-    if any((type_.element or type_).name is TypeName.CITEXT for type_ in types) and _MATCHES.search(text):
+    return (
+        _matches_citext(text, types)
+        or _reads_text_column(text, named)
+        or _casts_internal_char(text, types)
+        or bool(_CORRECTED_IN_5.search(text))
+        or _matches_collated(text, types, index)
+    )
+
+
+def _matches_citext(text: str, types: list[SqlType]) -> bool:
+    return any((each.element or each).name is TypeName.CITEXT for each in types) and bool(_MATCHES.search(text))
+
+
+def _reads_text_column(text: str, columns: list[ColumnDescriptor]) -> bool:
+    return any(column.type.is_text and re.search(_READING.format(re.escape(column.name)), text, re.IGNORECASE) for column in columns)
+
+
+def _casts_internal_char(text: str, types: list[SqlType]) -> bool:
+    if _BYTE_CAST.search(text):
         return True
-    if any(column.type.is_text and re.search(_READING.format(re.escape(column.name)), text, re.IGNORECASE) for column in named):
-        return True
-    if _BYTE_CAST.search(text) or (_INT_CAST.search(text) and any((each.element or each).name is TypeName.INTERNAL_CHAR for each in types)):
-        return True
-    is_collated = (index.locale and index.locale.cases) or "COLLATE" in text.upper() or any(type_.named_collation for type_ in types)
-    return bool(_CORRECTED_IN_5.search(text) or (is_collated and _COLLATED_MATCHES.search(text)))
+    return bool(_INT_CAST.search(text)) and any((each.element or each).name is TypeName.INTERNAL_CHAR for each in types)
+
+
+def _matches_collated(text: str, types: list[SqlType], index: IndexDescriptor) -> bool:
+    is_collated = (index.locale and index.locale.cases) or "COLLATE" in text.upper() or any(each.named_collation for each in types)
+    return bool(is_collated and _COLLATED_MATCHES.search(text))
 
 
 def _format_of_correction(table: TableDescriptor, index: IndexDescriptor, bodies: list[str]) -> int:
