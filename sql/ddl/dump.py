@@ -258,40 +258,61 @@ class _DumpWriter:
 
     def after_tables(self) -> Iterator[CreateStatement]:
         """Yield all statements that follow the rows."""
-        catalog, checks = self._catalog, list[CreateStatement]()
         yield from self.created([each for each in self._objects if each.object_id and each.object_id not in self._declared])
         own = [each for each in self.tables if each.object_id not in self._of_extensions]
-        forms = [(each, self._tables[each.object_id], self._order.first_forms[each.object_id]) for each in own]
-        for each, table, first in forms:
-            yield from (_statement("default", each, text, [each]) for text in _later_defaults(table, first, catalog))
-        for each, table, first in forms:
-            later = msgspec.structs.replace(
-                table, indexes=tuple([one for one in table.indexes if one.is_valid and one not in first.indexes])
-            )
-            yield from (_statement("constraint", each, text, [each]) for text in index_texts(later, catalog))
-            for text, validation, parent_id in _later_constraints(table, first, catalog):
-                needs = [each, self._order.graph.by_id[parent_id]] if parent_id else [each]
-                yield _statement("constraint", each, text, needs)
-                checks += [_statement("validation", each, validation, needs)] if validation is not None else []
-            yield from (_statement("constraint", each, text, [each]) for text in target_texts(later, catalog))
+        validations: list[CreateStatement] = []
+        yield from self._defaults(own)
+        for each in own:
+            yield from self._constraints(each, validations)
         yield from (_statement("constraint", each, text, [each]) for each in self._objects for text in each.later_statements())
         yield from self._attachments()
-        # A partition may change how the triggers of its parent fire.
+        yield from self._triggers_and_rules()
+        yield from self._comments()
+        yield from self._policies(own)
+        yield from self._rights()
+        yield from (*validations, *self._validations)
+        # Last, because the job deletes as the owner, and with all constraints and triggers.
+        yield from self._row_ttls(own)
+
+    def _defaults(self, tables: Sequence[CatalogObject]) -> Iterator[CreateStatement]:
+        """Yield the defaults that CREATE TABLE has left out."""
+        for each in tables:
+            table, first = self._tables[each.object_id], self._order.first_forms[each.object_id]
+            yield from (_statement("default", each, text, [each]) for text in _later_defaults(table, first, self._catalog))
+
+    def _constraints(self, each: CatalogObject, validations: list[CreateStatement]) -> Iterator[CreateStatement]:
+        """Yield the indexes and constraints that CREATE TABLE has left out.  validations: receives the statements that validate them."""
+        catalog, table, first = self._catalog, self._tables[each.object_id], self._order.first_forms[each.object_id]
+        indexes = [index for index in table.indexes if index.is_valid and index not in first.indexes]
+        later = msgspec.structs.replace(table, indexes=tuple(indexes))
+        yield from (_statement("constraint", each, text, [each]) for text in index_texts(later, catalog))
+        for text, validation, parent_id in _later_constraints(table, first, catalog):
+            needs = [each, self._order.graph.by_id[parent_id]] if parent_id else [each]
+            yield _statement("constraint", each, text, needs)
+            if validation is not None:
+                validations.append(_statement("validation", each, validation, needs))
+        yield from (_statement("constraint", each, text, [each]) for text in target_texts(later, catalog))
+
+    def _triggers_and_rules(self) -> Iterator[CreateStatement]:
+        """Yield those of parents first, because a partition may change how the triggers of its parent fire."""
+        catalog = self._catalog
         holders = [each for each in self._objects if isinstance(each, Table) and each.object_id not in self._of_extensions]
         for each in sorted(holders, key=lambda each: len(catalog.ancestors(each.object_id))):
             yield from (_statement("trigger", each, text, [each]) for text in trigger_texts(each.desc, catalog))
             for rule in each.desc.rules:
                 needs = [each] if rule.target is None else [each, self._order.graph.by_id[rule.target.table_id]]
                 yield from (_statement("rule", each, text, needs) for text in rule_texts(each.desc, rule, catalog))
-        yield from self._comments()
-        for each, table, _ in forms:
-            yield from (_statement("policy", each, text, [each], roles) for text, roles in policy_texts(table, catalog))
-        yield from self._rights()
-        yield from (*checks, *self._validations)
-        # Last, because the job deletes as the owner, and with all constraints and triggers.
-        for each, table, _ in forms:
-            if options := parameter_texts(ttl_parameters(table, catalog)):
-                yield _statement("ttl", each, f"ALTER TABLE {relation_name(table, catalog)} SET ({', '.join(options)})", [each])
+
+    def _policies(self, tables: Sequence[CatalogObject]) -> Iterator[CreateStatement]:
+        for each in tables:
+            for text, roles in policy_texts(self._tables[each.object_id], self._catalog):
+                yield _statement("policy", each, text, [each], roles)
+
+    def _row_ttls(self, tables: Sequence[CatalogObject]) -> Iterator[CreateStatement]:
+        for each in tables:
+            table = self._tables[each.object_id]
+            if options := parameter_texts(ttl_parameters(table, self._catalog)):
+                yield _statement("ttl", each, f"ALTER TABLE {relation_name(table, self._catalog)} SET ({', '.join(options)})", [each])
 
     def _attachments(self) -> Iterator[CreateStatement]:
         """Yield the statements that attach partitions, and then their indexes, from the leaves up."""

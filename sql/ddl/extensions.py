@@ -71,19 +71,26 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
         desc.with_texts(note_text)
     if not isinstance(user, Default | ViewQuery):
         with_each_type(desc.type if isinstance(user, Column) else desc.expressions if isinstance(user, Index) else desc, note_type)
-    if isinstance(desc, IndexDescriptor):
-        found.update([desc.method], map(EXTENSION_OF_CLASS.get, desc.operator_classes))
-    if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gin":
-        found.update(["btree_gin" for name in class_names(user.table, desc) if is_scalar_class(name)])
-    if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gist":
-        found.update(map(EXTENSION_OF_CLASS.get, class_names(user.table, desc)))
-    if isinstance(desc, ConfigurationDescriptor):
-        found.update(name for _, dictionaries in desc.mapping for name in dictionaries)
-    if isinstance(desc, DictionaryDescriptor):
-        found.add(desc.template)
-    if isinstance(desc, RoutineDescriptor):
-        found.add(desc.language)
+    found.update(_implementing_names(user, desc))
     return {name for name in EXTENSIONS if name in found}
+
+
+def _implementing_names(user: CatalogObject, desc: object) -> Iterator[str | None]:
+    """Yield the names of the methods, dictionaries and languages that an object is built on, and the extensions of its operator classes."""
+    match desc:
+        case IndexDescriptor():
+            yield desc.method
+            yield from map(EXTENSION_OF_CLASS.get, desc.operator_classes)
+            if isinstance(user, TablePart) and desc.method == "gin" and any(map(is_scalar_class, class_names(user.table, desc))):
+                yield "btree_gin"
+            if isinstance(user, TablePart) and desc.method == "gist":
+                yield from map(EXTENSION_OF_CLASS.get, class_names(user.table, desc))
+        case ConfigurationDescriptor():
+            yield from (name for _, dictionaries in desc.mapping for name in dictionaries)
+        case DictionaryDescriptor():
+            yield desc.template
+        case RoutineDescriptor():
+            yield desc.language
 
 
 class InstalledExtension(MemberObject[ExtensionDescriptor]):

@@ -55,30 +55,37 @@ async def lock_named(named: Sequence[Lock], execution: Execution) -> None:
     """
     tables = [(lock, table) for lock in named if (table := execution.catalog.table_by_id(lock.target.number)) is not None]
     tables = [(lock, table) for lock, table in tables if not is_private(table, execution)]
+    strong = [table for lock, table in tables if lock.mode >= LockMode.SHARE]
     if (exclusion := execution.exclusion) is not None:
         if _takes_locks(execution):
             exclude([_explicit_lock(lock, table) for lock, table in tables], exclusion)
-        exclusion.modes |= {table.table_id: exclusion.modes.get(table.table_id, 0) for lock, table in tables if lock.mode >= LockMode.SHARE}
+        exclusion.modes |= {table.table_id: exclusion.modes.get(table.table_id, 0) for table in strong}
         return
     if not tables or not execution.session.locks.pid:
         return
-    if not _takes_locks(execution):
-        with trio.move_on_after(RUNNING_WAIT_S):
-            strong = [table_lock(table, LockMode.SHARE) for lock, table in tables if lock.mode >= LockMode.SHARE]
-            await wait_for_claim(execution, wait_for_holders(strong, execution, _running_statement))
+    if _takes_locks(execution):
+        await _take_named(tables, execution)
         return
+    with trio.move_on_after(RUNNING_WAIT_S):
+        awaited = [table_lock(table, LockMode.SHARE) for table in strong]
+        await wait_for_claim(execution, wait_for_holders(awaited, execution, _running_statement))
+
+
+async def _take_named(tables: Sequence[tuple[Lock, TableDescriptor]], execution: Execution) -> None:
+    """Take the explicit locks that the session lacks on some tables, each given with its implicit lock."""
     locks = execution.session.locks
     wanted = locks.lacking([_explicit_lock(lock, table) for lock, table in tables])
-    if wanted:
-        # An implicit lock that was stored before its explicit one would deadlock with that of another change.
-        targets = {lock.target for lock in wanted}
-        implicit = [lock for lock, _ in tables if lock.target in targets and lock not in locks.of_transaction]
-        # The edit will need the locks on the definitions, which would cost another commit then.
-        wanted += locks.lacking([object_lock(table.table_id, LockMode.EXCLUSIVE) for _, table in tables])
-        await wait_for_claim(execution, take([*dict.fromkeys(wanted), *implicit], execution))
-        await _read_after_locks(execution)
-        if not execution.holds_catalog:
-            await check_same_tables([table.table_id for _, table in tables], execution)
+    if not wanted:
+        return
+    # An implicit lock that was stored before its explicit one would deadlock with that of another change.
+    targets = {lock.target for lock in wanted}
+    implicit = [lock for lock, _ in tables if lock.target in targets and lock not in locks.of_transaction]
+    # The edit will need the locks on the definitions, which would cost another commit then.
+    wanted += locks.lacking([object_lock(table.table_id, LockMode.EXCLUSIVE) for _, table in tables])
+    await wait_for_claim(execution, take([*dict.fromkeys(wanted), *implicit], execution))
+    await _read_after_locks(execution)
+    if not execution.holds_catalog:
+        await check_same_tables([table.table_id for _, table in tables], execution)
 
 
 def exclude(locks: Iterable[Lock], exclusion: Exclusion) -> None:

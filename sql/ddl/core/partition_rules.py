@@ -52,43 +52,68 @@ def check_partition_change(old: TableDescriptor, new: TableDescriptor, editor: C
         return
     if new.table_id not in editor.following:
         _check_columns(old, new, parent)
-    indexes = {index.name for index in parent.indexes} - {index.parent_index for index in (new.primary, *new.indexes)}
-    keys = {key.name for key in parent.foreign_keys} - {key.parent_key for key in new.foreign_keys}
-    checks = {check.name for check in parent.checks} - {check.name for check in new.checks}
-    lost = [index for index in (old.primary, *old.indexes) if index.parent_index in indexes]
-    for index in [each for each in lost if not each.is_constraint and each is not old.primary]:
-        message = f"cannot drop index {index.name} because index {index.parent_index} requires it"
-        raise DependentObjectsError(message, hint=f"You can drop index {index.parent_index} instead.")
-    names = [*[index.name for index in lost], *[key.name for key in old.foreign_keys if key.parent_key in keys]]
-    for name in (*names, *[check.name for check in old.checks if check.name in checks]):
-        raise InvalidTableDefinitionError(f'cannot drop or rename inherited constraint "{name}" of relation "{old.name}"')
+    _check_indexes(old, new, parent)
+    _check_constraints(old, new, parent)
     for name in sorted((row_triggers(old).keys() & row_triggers(parent).keys()) - row_triggers(new).keys()):
         own, above = [f"trigger {name} on table {each.name}" for each in (old, parent)]
         raise DependentObjectsError(f"cannot drop or rename {own} because {above} requires it", hint=f"You can change {above} instead.")
+
+
+def _check_indexes(old: TableDescriptor, new: TableDescriptor, parent: TableDescriptor) -> None:
+    """Check that a partition keeps the indexes and keys that belong to those of its parent."""
+    lacking = {index.name for index in parent.indexes} - {index.parent_index for index in (new.primary, *new.indexes)}
+    lost = [index for index in (old.primary, *old.indexes) if index.parent_index in lacking]
+    for index in lost:
+        if not index.is_constraint and index is not old.primary:
+            message = f"cannot drop index {index.name} because index {index.parent_index} requires it"
+            raise DependentObjectsError(message, hint=f"You can drop index {index.parent_index} instead.")
+    if lost:
+        raise _inherited_constraint_error(lost[0].name, old)
+
+
+def _check_constraints(old: TableDescriptor, new: TableDescriptor, parent: TableDescriptor) -> None:
+    """Check that a partition keeps the foreign keys and CHECK constraints of its parent."""
+    lacking_keys = {key.name for key in parent.foreign_keys} - {key.parent_key for key in new.foreign_keys}
+    for key in old.foreign_keys:
+        if key.parent_key in lacking_keys:
+            raise _inherited_constraint_error(key.name, old)
+    lacking_checks = {check.name for check in parent.checks} - {check.name for check in new.checks}
+    for check in old.checks:
+        if check.name in lacking_checks:
+            raise _inherited_constraint_error(check.name, old)
+
+
+def _inherited_constraint_error(name: str, table: TableDescriptor) -> InvalidTableDefinitionError:
+    return InvalidTableDefinitionError(f'cannot drop or rename inherited constraint "{name}" of relation "{table.name}"')
 
 
 def _check_child(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor) -> None:
     is_related = new.inherits_from or editor.catalog.inheritors(new.table_id) or old.child_generation != new.child_generation
     if is_related and any(each.old_table or each.new_table for each in row_triggers(new).values()):
         raise FeatureNotSupportedError("ROW triggers with transition tables are not supported on inheritance parents and children")
-    before, after, ids = inheritable_columns(old), inheritable_columns(new), {each.column_id for each in new.columns}
     had, has = inheritable_checks(old), inheritable_checks(new)
     for parent in filter(None, map(editor.current, parents_of(new, editor.catalog))):
-        for name, inherited in inheritable_columns(parent).items():
-            was, column = before.get(name), after.get(name)
-            if was is not None and column is None:
-                raise InvalidTableDefinitionError(f'cannot {"rename" if was.column_id in ids else "drop"} inherited column "{name}"')
-            if (
-                was
-                and column
-                and (column.type not in (was.type, inherited.type) or (was.generated and inherited.generated and not column.generated))
-            ):
-                raise InvalidTableDefinitionError(f'cannot alter inherited column "{name}"')
-            if was and column and column.is_virtual and not _is_one_of(column.generated, was.generated, inherited.generated):
-                raise FeatureNotSupportedError(f'virtual column "{name}" cannot have another expression than in the parent')
+        _check_inherited_columns(old, new, parent)
         for name, check in inheritable_checks(parent).items():
             if name in had and (name not in has or not _is_one_of(has[name].expression, had[name].expression, check.expression)):
-                raise InvalidTableDefinitionError(f'cannot drop or rename inherited constraint "{name}" of relation "{old.name}"')
+                raise _inherited_constraint_error(name, old)
+
+
+def _check_inherited_columns(old: TableDescriptor, new: TableDescriptor, parent: TableDescriptor) -> None:
+    """Check that a child changes the columns that it has from one parent only to follow that parent."""
+    before, after = inheritable_columns(old), inheritable_columns(new)
+    for name, inherited in inheritable_columns(parent).items():
+        was, column = before.get(name), after.get(name)
+        if was is None:
+            continue
+        if column is None:
+            is_renamed = any(each.column_id == was.column_id for each in new.columns)
+            raise InvalidTableDefinitionError(f'cannot {"rename" if is_renamed else "drop"} inherited column "{name}"')
+        loses_expression = was.generated and inherited.generated and not column.generated
+        if column.type not in (was.type, inherited.type) or loses_expression:
+            raise InvalidTableDefinitionError(f'cannot alter inherited column "{name}"')
+        if column.is_virtual and not _is_one_of(column.generated, was.generated, inherited.generated):
+            raise FeatureNotSupportedError(f'virtual column "{name}" cannot have another expression than in the parent')
 
 
 def _is_one_of(text: str | None, *others: str | None) -> bool:

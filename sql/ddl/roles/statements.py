@@ -166,27 +166,33 @@ class _RoleChange:
         if statement.new_name is not None:
             return self._rename(role, statement.new_name)
         if options is not None:
-            if role.role_id == ROOT_ID and not (options.flags.get("is_superuser", True) and options.flags.get("can_login", True)):
-                raise FeatureNotSupportedError('role "root" stays a superuser who may log in')
-            new = self._changed(role, options)
-            if new.inherits != role.inherits and self._session.settings.postgres.keeps_inheritance:
-                kept = [msgspec.structs.replace(each, inherits=role.inherits_by(each)) for each in role.member_of]
-                new = msgspec.structs.replace(new, member_of=tuple(kept))
-            self._editor.replace_role(role, new)
-            for member in options.members:
-                self._join(self._role(member), new, {})
+            self._set_options(role, options)
         elif setting is not None and statement.database is None:
             self._store_settings(role, msgspec.structs.replace(role, settings=self._with_setting(role.settings, setting)))
         elif setting is not None:
-            database = self._database(statement.database)
-            place = database.database_id
-            others = [each for each in role.database_settings if each[0] != place and self._editor.catalog.descriptor("database", each[0])]
-            own = [(place, *each) for each in self._with_setting(role.settings_in(place), setting)]
-            self._store_settings(role, msgspec.structs.replace(role, database_settings=(*others, *own)))
-            if database is self._editor.catalog.implicit_database:
-                self._editor.replace_database(database, database)
-                self._editor.excused.add(("database", place))
+            self._set_in_database(role, self._database(statement.database), setting)
         return ()
+
+    def _set_options(self, role: RoleDescriptor, options: RoleOptions) -> None:
+        if role.role_id == ROOT_ID and not (options.flags.get("is_superuser", True) and options.flags.get("can_login", True)):
+            raise FeatureNotSupportedError('role "root" stays a superuser who may log in')
+        new = self._changed(role, options)
+        if new.inherits != role.inherits and self._session.settings.postgres.keeps_inheritance:
+            kept = [msgspec.structs.replace(each, inherits=role.inherits_by(each)) for each in role.member_of]
+            new = msgspec.structs.replace(new, member_of=tuple(kept))
+        self._editor.replace_role(role, new)
+        for member in options.members:
+            self._join(self._role(member), new, {})
+
+    def _set_in_database(self, role: RoleDescriptor, database: DatabaseDescriptor, setting: SetStatement) -> None:
+        """Change a role's setting for one database, and forget its settings for databases that were dropped."""
+        place = database.database_id
+        others = [each for each in role.database_settings if each[0] != place and self._editor.catalog.descriptor("database", each[0])]
+        own = [(place, *each) for each in self._with_setting(role.settings_in(place), setting)]
+        self._store_settings(role, msgspec.structs.replace(role, database_settings=(*others, *own)))
+        if database is self._editor.catalog.implicit_database:
+            self._editor.replace_database(database, database)
+            self._editor.excused.add(("database", place))
 
     def _store_settings(self, role: RoleDescriptor, new: RoleDescriptor) -> None:
         if not self._present.is_superuser and not self._present.creates_roles:
@@ -243,29 +249,35 @@ class _RoleChange:
             if role.role_id in (self._present.role_id, ROOT_ID):
                 raise ObjectInUseError("current user cannot be dropped" if role.role_id else 'role "root" cannot be dropped')
             self._check_may_change(role)
-            for member in filter(None, map(self._editor.current, catalog.roles())):
-                left = tuple([each for each in member.member_of if each.role_id != role.role_id])
-                if left != member.member_of:
-                    self._editor.replace_role(member, msgspec.structs.replace(member, member_of=left))
-            holding = named_by(catalog, role.role_id, self._session)
-            holding += [f"owner of subscription {each.name}" for each in self.subscriptions if each.owner_id == role.role_id]
-            scheduled = [each.name for each in self.schedules if each.owner_id == role.role_id]
-            if scheduled and not holding:
-                raise DependentObjectsError(
-                    f'role "{role.name}" cannot be dropped because it owns schedule "{scheduled[0]}"',
-                    hint="DROP SCHEDULE removes it. Another role can create it again.",
-                )
-            if holding:
-                raise DependentObjectsError(
-                    f'role "{role.name}" cannot be dropped because some objects depend on it',
-                    detail="\n".join(holding[:SHOWN_MAX]),
-                    hint=f'REASSIGN OWNED BY and DROP OWNED BY "{role.name}" remove the dependencies, in each database.',
-                )
+            self._end_memberships_in(role)
+            self._check_no_dependents(role)
             self._editor.remove(role)
             root = self._latest(next(each for each in catalog.roles() if each.role_id == ROOT_ID))
             if not root.has_outlived_role:
                 self._editor.replace_role(root, msgspec.structs.replace(root, has_outlived_role=True))
         return notices
+
+    def _end_memberships_in(self, role: RoleDescriptor) -> None:
+        for member in filter(None, map(self._editor.current, self._editor.catalog.roles())):
+            left = tuple([each for each in member.member_of if each.role_id != role.role_id])
+            if left != member.member_of:
+                self._editor.replace_role(member, msgspec.structs.replace(member, member_of=left))
+
+    def _check_no_dependents(self, role: RoleDescriptor) -> None:
+        """Raise DependentObjectsError if an object, a subscription or a schedule names a role."""
+        holding = named_by(self._editor.catalog, role.role_id, self._session)
+        holding += [f"owner of subscription {each.name}" for each in self.subscriptions if each.owner_id == role.role_id]
+        if holding:
+            raise DependentObjectsError(
+                f'role "{role.name}" cannot be dropped because some objects depend on it',
+                detail="\n".join(holding[:SHOWN_MAX]),
+                hint=f'REASSIGN OWNED BY and DROP OWNED BY "{role.name}" remove the dependencies, in each database.',
+            )
+        if scheduled := [each.name for each in self.schedules if each.owner_id == role.role_id]:
+            raise DependentObjectsError(
+                f'role "{role.name}" cannot be dropped because it owns schedule "{scheduled[0]}"',
+                hint="DROP SCHEDULE removes it. Another role can create it again.",
+            )
 
     def grant(self, statement: GrantRoleStatement) -> Sequence[Notice]:
         """Grant groups to roles, or revoke them."""

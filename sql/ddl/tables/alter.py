@@ -14,7 +14,7 @@ Not here: binding the definitions of columns and constraints (`dsdb.sql.bind.def
 import enum
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import assert_never
+from typing import TypeAlias, assert_never
 
 import msgspec
 
@@ -102,6 +102,36 @@ from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, ForeignKey, Unique
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
+
+_ColumnAction: TypeAlias = (
+    DropColumn
+    | SetDefault
+    | SetNotNull
+    | SetType
+    | AddIdentity
+    | SetIdentity
+    | AllowNan
+    | SetExpression
+    | DropGenerated
+    | SetStatistics
+    | SetColumnStorage
+)
+_ConstraintAction: TypeAlias = AddConstraint | AddIndexConstraint | AlterConstraint | ValidateConstraint | DropConstraint
+_TableAction: TypeAlias = (
+    SetOwner
+    | Rename
+    | SetSchema
+    | SetParent
+    | SetRowSecurity
+    | SetFiring
+    | SetRuleFiring
+    | SetParameters
+    | SetLogged
+    | ClusterOn
+    | SetReplicaIdentity
+    | SetTablespace
+    | KeepAsItIs
+)
 
 
 class _Pass(enum.IntEnum):
@@ -236,27 +266,25 @@ async def apply_all(actions: Sequence[AlterAction], alteration: Alteration, inhe
 
 async def _apply(action: AlterAction, alteration: Alteration) -> None:
     assert not isinstance(action, AddColumn), "its constraints come in later passes"
+    assert not isinstance(action, SetIndexStatistics), "only ALTER INDEX has this action"
+    if isinstance(action, _ColumnAction):
+        await _alter_column(action, alteration)
+    elif isinstance(action, _ConstraintAction):
+        await _alter_constraints(action, alteration)
+    else:
+        _alter_whole_table(action, alteration)
+
+
+async def _alter_column(action: _ColumnAction, alteration: Alteration) -> None:
     match action:
-        case AddConstraint():
-            add_constraints(action, alteration)
         case DropColumn():
             await drop_column(action, alteration)
-        case SetOwner():
-            set_owner(action, alteration)
-        case Rename():
-            rename(action, alteration)
         case SetDefault():
             set_default(action, alteration)
         case SetNotNull():
             set_not_null(action, alteration)
         case SetType():
             set_type(action, alteration)
-        case DropConstraint():
-            await drop_constraint(action, alteration)
-        case ValidateConstraint():
-            validate_constraint(action, alteration)
-        case AddIndexConstraint():
-            await add_index_constraint(action, alteration)
         case AddIdentity():
             await add_identity(action, alteration)
         case SetIdentity():
@@ -267,24 +295,48 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             set_expression(action, alteration)
         case DropGenerated():
             await drop_generated(action, alteration)
-        case SetSchema():
-            set_schema(action, alteration)
+        case SetStatistics():
+            set_statistics(action, alteration)
+        case SetColumnStorage():
+            set_column_storage(action, alteration)
+        case _:
+            assert_never(action)
+
+
+async def _alter_constraints(action: _ConstraintAction, alteration: Alteration) -> None:
+    match action:
+        case AddConstraint():
+            add_constraints(action, alteration)
+        case AddIndexConstraint():
+            await add_index_constraint(action, alteration)
         case AlterConstraint():
             alter_constraint(action, alteration)
-        case SetRuleFiring():
-            set_rule_firing(action, alteration)
+        case ValidateConstraint():
+            validate_constraint(action, alteration)
+        case DropConstraint():
+            await drop_constraint(action, alteration)
+        case _:
+            assert_never(action)
+
+
+def _alter_whole_table(action: _TableAction, alteration: Alteration) -> None:
+    match action:
+        case SetOwner():
+            set_owner(action, alteration)
+        case Rename():
+            rename(action, alteration)
+        case SetSchema():
+            set_schema(action, alteration)
         case SetParent():
             set_parent(action, alteration)
         case SetRowSecurity():
             set_row_security(action, alteration)
         case SetFiring():
             set_firing(action, alteration)
+        case SetRuleFiring():
+            set_rule_firing(action, alteration)
         case SetParameters():
             set_parameters(action, alteration)
-        case SetStatistics():
-            set_statistics(action, alteration)
-        case SetColumnStorage():
-            set_column_storage(action, alteration)
         case SetLogged():
             set_logged(action, alteration)
         case ClusterOn():
@@ -295,8 +347,6 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             alteration.table = msgspec.structs.replace(alteration.table, tablespace_id=alteration.binder.tablespace_id(action.name))
         case KeepAsItIs():
             pass
-        case SetIndexStatistics():
-            raise AssertionError("only ALTER INDEX has this action")
         case _:
             assert_never(action)
 

@@ -143,34 +143,42 @@ def _undefined(name: str, alteration: Alteration) -> UndefinedObjectError:
 async def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> None:
     """Make a unique index a constraint, under the constraint's name."""
     table, name = alteration.table, action.name or action.index
-    if table.partition_key is not None:
-        raise FeatureNotSupportedError("ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables")
-    index = next((index for index in table.indexes if index.name == action.index), None)
-    if index is None:
-        raise UndefinedObjectError(f'index "{action.index}" does not exist')
-    if index.is_constraint:
-        raise ObjectNotInStateError(f'index "{index.name}" is already associated with a constraint')
-    refused = "Cannot create a primary key or unique constraint using such an index."
-    if not index.unique:
-        raise WrongObjectTypeError(f'"{index.name}" is not a unique index', detail=refused)
-    if index.expressions or index.predicate is not None:
-        what = "contains expressions" if index.expressions else "is a partial index"
-        raise WrongObjectTypeError(f'index "{index.name}" {what}' if index.expressions else f'"{index.name}" {what}', detail=refused)
+    index = _adoptable_index(table, action.index)
     if name != index.name:
         check_free(alteration, name)
         message = f'ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index "{index.name}" to "{name}"'
         alteration.notices.append(Notice(message))
     if action.timing.is_deferrable:
         await _replace_by_deferrable(index, name, action, alteration)
-        return
-    if not action.is_primary:
+    elif action.is_primary:
+        _replace_by_primary_key(index, name, alteration)
+    else:
         adopted = _replace(index, is_constraint=True, comment=None, index_comment=index.comment, other_nulls=())
-        alteration.table = with_renamed_index(
-            _replace(table, indexes=tuple([adopted if each is index else each for each in table.indexes])),
-            index.name,
-            name,
-        )
-        return
+        indexes = [adopted if each is index else each for each in table.indexes]
+        alteration.table = with_renamed_index(_replace(table, indexes=tuple(indexes)), index.name, name)
+
+
+def _adoptable_index(table: TableDescriptor, name: str) -> IndexDescriptor:
+    """Return the index that USING INDEX names.  Raises SqlErrors if it cannot become a constraint."""
+    if table.partition_key is not None:
+        raise FeatureNotSupportedError("ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables")
+    index = next((index for index in table.indexes if index.name == name), None)
+    if index is None:
+        raise UndefinedObjectError(f'index "{name}" does not exist')
+    if index.is_constraint:
+        raise ObjectNotInStateError(f'index "{name}" is already associated with a constraint')
+    refused = "Cannot create a primary key or unique constraint using such an index."
+    if not index.unique:
+        raise WrongObjectTypeError(f'"{name}" is not a unique index', detail=refused)
+    if index.expressions:
+        raise WrongObjectTypeError(f'index "{name}" contains expressions', detail=refused)
+    if index.predicate is not None:
+        raise WrongObjectTypeError(f'"{name}" is a partial index', detail=refused)
+    return index
+
+
+def _replace_by_primary_key(index: IndexDescriptor, name: str, alteration: Alteration) -> None:
+    table = alteration.table
     if table.declared_key is not None:
         raise InvalidTableDefinitionError(f'multiple primary keys for table "{table.name}" are not allowed')
     alteration.table = _replace(table, indexes=tuple([other for other in table.indexes if other is not index]))

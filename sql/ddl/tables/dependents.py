@@ -107,24 +107,35 @@ async def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, 
     await graph.prepare()
     ids = {user.stored_in[1] for each in sequences for user, _ in graph.dependents(SequenceObject(graph.place, each))}
     relations = catalog.in_order(filter(None, map(catalog.table_by_id, {table.table_id, *ids})))
-    for known in [each for each in relations if not each.is_view]:
-        for user in alteration.other(known.table_id).columns:
-            used = sorted(own.keys() & (ids_in(user.default or "") if user.identity is None else {user.identity.sequence_id}))
-            if not used or (known.table_id, user) == (table.table_id, column):
-                continue
-            what = f"default value for column {user.name} of table {known.name}"
-            is_inherited = not user.is_local and user.name == column.name and table.table_id in catalog.ids_above(known.table_id)
-            if not cascade and not is_inherited:
-                raise dependents_error(alteration.describe(column), f"{what} depends on sequence {own[used[0]]}")
-            alteration.notices += [] if is_inherited else [Notice(f"drop cascades to {what}")]
-            holder = alteration.other(known.table_id)
-            columns = [_replace(each, identity=None, default=None) if each == user else each for each in holder.columns]
-            alteration.replace_other(_replace(holder, columns=tuple(columns)))
-            if holder.table_id != table.table_id:
-                alteration.editor.excused.add(("table", holder.table_id))
+    for known in relations:
+        if not known.is_view:
+            _drop_sequence_defaults(alteration, column, own, known, cascade=cascade)
     views = [each for each in relations if not own.keys().isdisjoint(ids_in(each.query or ""))]
     found = [Table(alteration.graph().place, each) for each in views if alteration.editor.current(each)]
     await _drop_dependents(alteration, found, alteration.describe(column), cascade=cascade)
+
+
+def _drop_sequence_defaults(
+    alteration: Alteration, column: ColumnDescriptor, sequences: dict[int, str], known: TableDescriptor, *, cascade: bool
+) -> None:
+    """Drop the defaults in the table `known` that use a sequence of a dropped column.  sequences: their names by id."""
+    table_id, catalog = alteration.table.table_id, alteration.editor.catalog
+    for user in alteration.other(known.table_id).columns:
+        needed = ids_in(user.default or "") if user.identity is None else {user.identity.sequence_id}
+        used = sorted(sequences.keys() & needed)
+        if not used or (known.table_id, user) == (table_id, column):
+            continue
+        is_inherited = not user.is_local and user.name == column.name and table_id in catalog.ids_above(known.table_id)
+        if not is_inherited:
+            what = f"default value for column {user.name} of table {known.name}"
+            if not cascade:
+                raise dependents_error(alteration.describe(column), f"{what} depends on sequence {sequences[used[0]]}")
+            alteration.notices.append(Notice(f"drop cascades to {what}"))
+        holder = alteration.other(known.table_id)
+        columns = [_replace(each, identity=None, default=None) if each == user else each for each in holder.columns]
+        alteration.replace_other(_replace(holder, columns=tuple(columns)))
+        if holder.table_id != table_id:
+            alteration.editor.excused.add(("table", holder.table_id))
 
 
 async def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:

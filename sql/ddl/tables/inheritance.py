@@ -10,6 +10,7 @@ Not here: the changes that a child may not make alone (`dsdb.sql.ddl.core.partit
 
 from collections.abc import Sequence, Set
 from functools import partial
+from typing import TypeAlias
 
 import msgspec
 
@@ -17,7 +18,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import constraint_names
 from dsdb.sql.bind.stored.printer import is_same_expression
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import CheckDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of, with_parents
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ddl.core.objects import GraphOf
@@ -47,6 +48,10 @@ from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.result import Result
 
 _replace = msgspec.structs.replace
+_MandatoryAction: TypeAlias = SetType | AllowNan | SetExpression | Rename | DropGenerated
+"""Children must repeat these, so ONLY refuses them."""
+_OptionalAction: TypeAlias = SetDefault | SetNotNull | SetStatistics | SetColumnStorage
+"""Children repeat these, unless the statement says ONLY."""
 
 
 class ParentChangePlan:
@@ -87,31 +92,39 @@ class ParentChangePlan:
         pairs = [(old, column) for old, new in zip(olds, parents) for column in inheritable_columns(new).values()]
         added = {column.name: column for old, column in pairs if column.column_id >= old.next_column_id}
         kept = {column.name for old, column in pairs if column.column_id < old.next_column_id}
-        taken: list[AlterAction] = [
-            each for each in self._actions if isinstance(each, SetType | AllowNan | SetExpression | Rename | DropGenerated)
-        ]
-        for name in [each.column for each in taken if isinstance(each, AllowNan)]:
-            if len({column.type for _, column in pairs if column.name == name}) > 1:
-                raise FeatureNotSupportedError(f'column "{name}" cannot allow NaN: "{alteration.table.name}" has it from several parents')
-        if self._is_only and (added or taken):
-            raise _only_error()
-        checks = inheritable_checks(*olds)
-        taken = [each for each in taken if not (isinstance(each, Rename) and each.kind == "constraint" and each.name not in checks)]
+        self._check_allowed_nans(alteration.table, [column for _, column in pairs])
         if self._is_only:
+            if added or any(isinstance(each, _MandatoryAction) for each in self._actions):
+                raise _only_error()
             self._keep_dropped(alteration)
         else:
-            taken += [each for each in self._actions if isinstance(each, SetDefault | SetNotNull | SetStatistics | SetColumnStorage)]
-            taken += self._key_columns(first, catalog)
+            taken = [*self._inherited_actions(olds), *self._key_columns(first, catalog)]
             actions = [*self._drops(alteration.table, kept, olds, parents), *repeated_actions(taken, alteration)]
             await apply_all(actions, alteration, list(added.values()))
             follow_not_nulls(olds, parents, alteration)
         for old, parent in zip(olds, parents):
-            known, dropped = inheritable_checks(old), self._dropped(DropConstraint)
-            for check in inheritable_checks(parent).values():
-                self._inherit_check(
-                    check, alteration, is_new=check.name not in known or (check.name in dropped and check not in old.checks)
-                )
+            self._inherit_checks(old, parent, alteration)
         alteration.table = with_parents(alteration.table, parents)
+
+    def _check_allowed_nans(self, child: TableDescriptor, inherited: Sequence[ColumnDescriptor]) -> None:
+        """Refuse to allow NaN in a column whose type would then differ between the parents of a child."""
+        for name in [each.column for each in self._actions if isinstance(each, AllowNan)]:
+            if len({column.type for column in inherited if column.name == name}) > 1:
+                raise FeatureNotSupportedError(f'column "{name}" cannot allow NaN: "{child.name}" has it from several parents')
+
+    def _inherited_actions(self, olds: Sequence[TableDescriptor]) -> list[AlterAction]:
+        """Return the actions of the statement that a child repeats.  olds: its parents before the statement."""
+        checks = inheritable_checks(*olds)
+        mandatory = [each for each in self._actions if isinstance(each, _MandatoryAction)]
+        mandatory = [each for each in mandatory if not (isinstance(each, Rename) and each.kind == "constraint" and each.name not in checks)]
+        return [*mandatory, *[each for each in self._actions if isinstance(each, _OptionalAction)]]
+
+    def _inherit_checks(self, old: TableDescriptor, parent: TableDescriptor, alteration: Alteration) -> None:
+        """Give a child the CHECK constraints of one parent.  old: that parent before the statement."""
+        known, dropped = inheritable_checks(old), self._dropped(DropConstraint)
+        for check in inheritable_checks(parent).values():
+            is_new = check.name not in known or (check.name in dropped and check not in old.checks)
+            self._inherit_check(check, alteration, is_new=is_new)
 
     def _dropped(self, kind: type[DropColumn | DropConstraint]) -> set[str]:
         return {each.name for each in self._actions if isinstance(each, kind)}

@@ -169,24 +169,17 @@ def _for_partitions(actions: Sequence[AlterAction], parent: TableDescriptor) -> 
 
 
 async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actions: Sequence[AlterAction], alteration: Alteration) -> None:
+    """Bring a partition into line with its parent.  before: the parent before the statement, None if the partition is new to it."""
     alteration.editor.following.add(alteration.table.table_id)
-    known = {column.column_id for column in (before or parent).columns}
-    added = [column for column in parent.columns if column.column_id not in known]
     # Before the actions, for which these may be in the way.
-    dropped = {check.name for check in (before or parent).checks} - {check.name for check in parent.checks}
-    alteration.table = _replace(alteration.table, checks=tuple([each for each in alteration.table.checks if each.name not in dropped]))
-    await apply_all(repeated_actions(actions, alteration), alteration, added)
-    for column in [each for each in parent.columns if not each.nullable and not each.hidden]:
-        if (own := alteration.column(column.name)).nullable:
-            alteration.replace_column(own, nullable=False)
-    key, table, catalog = parent.declared_key, alteration.table, alteration.editor.catalog
-    lacks_key = key is not None and key.unique and is_required_index(key, before) and table.declared_key is None
-    if key is not None and lacks_key and table.partition_key is None and adoptable(table, parent, key) is None:
-        names = [[parent.column_by_id(each).name for each in ids] for ids in ([part.column_id for part in key.columns], key.stored)]
-        add_primary_key(alteration, primary_key_name(table, catalog), [(name, False) for name in names[0]], 0, key.parameters, names[1])
-    table, new = alteration.table, inherit(alteration.table, parent, before, catalog)
+    _drop_lost_checks(parent, before or parent, alteration)
+    await _follow_columns(parent, before or parent, actions, alteration)
+    _follow_primary_key(parent, before, alteration)
+    table, new = alteration.table, inherit(alteration.table, parent, before, alteration.editor.catalog)
     loses_key = new.primary.parent_index not in ("", *[index.name for index in parent.indexes])
-    lost = [index for index in table.indexes if new.index(index.index_id) is None] + [table.primary] * loses_key
+    lost = [index for index in table.indexes if new.index(index.index_id) is None]
+    if loses_key:
+        lost.append(table.primary)
     if lost:
         await drop_key_users(alteration, lost, f"index {lost[0].name}", cascade=any(getattr(each, "cascade", False) for each in actions))
     alteration.table = _replace(new, foreign_keys=alteration.table.foreign_keys, referenced_by=alteration.table.referenced_by)
@@ -197,6 +190,34 @@ async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actio
         follow_not_nulls([before], [parent], alteration)
     if new.partition_key is not None:
         check_partitioned(new)
+
+
+def _drop_lost_checks(parent: TableDescriptor, before: TableDescriptor, alteration: Alteration) -> None:
+    """Drop the CHECK constraints that the parent has lost."""
+    dropped = {check.name for check in before.checks} - {check.name for check in parent.checks}
+    alteration.table = _replace(alteration.table, checks=tuple([each for each in alteration.table.checks if each.name not in dropped]))
+
+
+async def _follow_columns(parent: TableDescriptor, before: TableDescriptor, actions: Sequence[AlterAction], alteration: Alteration) -> None:
+    """Repeat the actions, add the parent's new columns, and require a value wherever the parent does."""
+    known = {column.column_id for column in before.columns}
+    added = [column for column in parent.columns if column.column_id not in known]
+    await apply_all(repeated_actions(actions, alteration), alteration, added)
+    for column in [each for each in parent.columns if not each.nullable and not each.hidden]:
+        if (own := alteration.column(column.name)).nullable:
+            alteration.replace_column(own, nullable=False)
+
+
+def _follow_primary_key(parent: TableDescriptor, before: TableDescriptor | None, alteration: Alteration) -> None:
+    """Give a leaf the parent's new primary key, unless it has one, or an index that can serve as it."""
+    key, table = parent.declared_key, alteration.table
+    if key is None or not key.unique or not is_required_index(key, before):
+        return
+    if table.declared_key is not None or table.partition_key is not None or adoptable(table, parent, key) is not None:
+        return
+    columns = [(parent.column_by_id(part.column_id).name, False) for part in key.columns]
+    included = [parent.column_by_id(each).name for each in key.stored]
+    add_primary_key(alteration, primary_key_name(table, alteration.editor.catalog), columns, 0, key.parameters, included)
 
 
 def _new_identities(before: TableDescriptor | None, after: TableDescriptor | None) -> list[str]:

@@ -20,7 +20,7 @@ from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.triggers import Firing
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.published_cuts import last_cut
 from dsdb.sql.catalog.published_tables import sent_as
 from dsdb.sql.catalog.search_path import schema_name
@@ -47,18 +47,14 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     Columns without an expression in `alteration.values` keep their values, and new ones get their defaults.
     """
     old, new, values, editor = alteration.first, with_new_indexes(alteration.table), alteration.values, alteration.editor
-    known = {column.column_id for column in old.columns}
-    copied = [column for column in new.columns if (column.column_id in known or column.column_id in values) and not column.is_virtual]
+    copied, assigned = _copied_columns(old, new, values.keys()), _assigned_places(old, new, values.keys())
     invoker = binder.for_catalog(execution.catalog)
-    kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
     # Even without rows, the binder must check the expressions of new values.
-    is_bound = has_rows or any((column.column_id, column.type) not in kept for column in new.columns)
+    is_bound = has_rows or bool(assigned)
     query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root())) if is_bound else None
     invoker.check_calls()
     found = await query.table(execution) if query is not None and has_rows else None
-    needs_copy = not (execution.is_alone and execution.caller is None) and bool(
-        sent_as(old, editor.catalog) or sent_as(new, editor.catalog)
-    )
+    needs_copy = _needs_copy_for_streams(old, new, editor, execution)
 
     async def replace_table(editor: CatalogEditor) -> None:
         editor.replace_table(old, _replace(new, version=old.version + 1, next_index_id=new.next_index_id + needs_copy))
@@ -75,7 +71,6 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     if query is None:
         return
     binder = binder.for_catalog(execution.catalog).as_root()
-    assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
     target = WriteTarget(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
     load = Load(target, binder, [new.columns.index(column) for column in copied], assigned)
     invoker.check_calls()
@@ -90,6 +85,25 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
         raise error_of_old_row(error) from error
     if cut is not None and needs_copy:
         await copy_for_streams(table, cut.copy_id, execution)
+
+
+def _copied_columns(old: TableDescriptor, new: TableDescriptor, computed: Set[int]) -> list[ColumnDescriptor]:
+    """Return the stored columns whose values come from the old rows.  computed: ids of those that have an expression."""
+    known = {column.column_id for column in old.columns}
+    return [column for column in new.columns if (column.column_id in known or column.column_id in computed) and not column.is_virtual]
+
+
+def _assigned_places(old: TableDescriptor, new: TableDescriptor, computed: Set[int]) -> list[int]:
+    """Return the positions of the columns that are new, have another type, or have an expression."""
+    kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in computed}
+    return [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
+
+
+def _needs_copy_for_streams(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor, execution: Execution) -> bool:
+    """Tell whether a table is published, and other statements of the transaction may change its new rows."""
+    if execution.is_alone and execution.caller is None:
+        return False
+    return bool(sent_as(old, editor.catalog) or sent_as(new, editor.catalog))
 
 
 def _for_old_rows(table: TableDescriptor, alteration: Alteration, assigned: Set[str]) -> TableDescriptor:

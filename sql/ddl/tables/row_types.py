@@ -199,17 +199,26 @@ def follow_row_change(
     binder = StatementBinder(editor.catalog.changed(editor.changes), session, never_run).as_root()
     for table in binder.catalog.in_order(filter(None, map(binder.catalog.table_by_id, binder.catalog.tables_with_row_type(type_id)))):
         users = [column for column in table.columns if contains_type(column.type, type_id)]
-        is_bound = any(contains_type(each, type_id) for each in table.partition_types())
-        if users and (not keeps_values or (dropped and is_bound)) and not table.is_view:
+        if not users:
+            continue
+        if not table.is_view and (not keeps_values or (dropped and _is_partitioned_by(table, type_id))):
             place = f'because column "{table.name}.{users[0].name}" uses {"it" if noun == "type" else "its row type"}'
             raise FeatureNotSupportedError(f"{what} {place}", hint="Create a new type, and convert the column with ALTER COLUMN ... USING.")
-        if users:
-            renewed = with_each_type(table, binder.catalog.present_type)
-            replace_dependent(
-                editor, table, without_fields(renewed, type_id, dropped, editor) if dropped and not table.is_view else renewed
-            )
-            editor.excused.add(("table", table.table_id))
+        _renew_table(table, type_id, dropped, binder.catalog, editor)
     _check_users(type_id, _lost_fields(old, new), what, binder.for_catalog(editor.catalog.changed(editor.changes)).as_root())
+
+
+def _is_partitioned_by(table: TableDescriptor, type_id: int) -> bool:
+    return any(contains_type(each, type_id) for each in table.partition_types())
+
+
+def _renew_table(table: TableDescriptor, type_id: int, dropped: Sequence[str], changed: Catalog, editor: CatalogEditor) -> None:
+    """Give a table's columns the row type as the changed catalogue has it, and remove dropped fields from the stored values."""
+    renewed = with_each_type(table, changed.present_type)
+    if dropped and not table.is_view:
+        renewed = without_fields(renewed, type_id, dropped, editor)
+    replace_dependent(editor, table, renewed)
+    editor.excused.add(("table", table.table_id))
 
 
 def _check_users(type_id: int, lost: Sequence[str], what: str, binder: StatementBinder) -> None:
