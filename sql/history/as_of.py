@@ -19,6 +19,7 @@ import trio
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog_rows import read_table
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.session.context.execution import Execution
@@ -83,36 +84,45 @@ async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read
     if execution.may_use_indexes():
         return  # the catalogue has not changed since
     for named, present in [(family[0], each) for family in map(execution.catalog.family, table_ids) for each in family]:
-        table_id = present.table_id
-        before = None if present.is_view else await read_table(execution.txn, table_id)
+        before = None if present.is_view else await read_table(execution.txn, present.table_id)
         if before is None:
             continue
-        if before.partition_key and present.partition_key and before.partition_key.moves != present.partition_key.moves:
-            raise ObjectNotInStateError(
-                f'the rows that table "{present.name}" had then cannot be queried: a partition was attached, detached or dropped since',
-                hint="Query the partitions by their names.  BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
-            )
-        if before.child_moves != present.child_moves:
-            raise ObjectNotInStateError(
-                f'the rows that table "{present.name}" had then cannot be queried: a table has begun or ceased to inherit from it since',
-                hint="BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
-            )
-        if present.partition_key is not None:
-            continue
-        if before.primary.index_id != present.primary.index_id:
-            raise ObjectNotInStateError(
-                f'the rows that table "{present.name}" had then cannot be queried: it was emptied by TRUNCATE or written anew since',
-                hint="BACKUP ... AS OF SYSTEM TIME still reads them.",
-            )
-        names = {each.name for each in named.columns if each.column_id in read_columns.get(named.table_id, ())}
-        read = [each.column_id for each in present.columns if each.name in names]
-        if lacking := lacking_columns(before, present, read):
-            then = await execution.txn.read_timestamp()
-            found = await table_versions(execution.services.begin, table_id, then, execution.catalog.known_from)
-            versions = [*(table for _, table in found if table is not None), present]
-            for column in lacking:
-                if not column.nullable or was_filled(column, versions):
-                    raise lacking_error(present, column)
+        _check_not_moved(before, present)
+        if present.partition_key is None:
+            names = {each.name for each in named.columns if each.column_id in read_columns.get(named.table_id, ())}
+            await _check_had_columns(before, present, [each.column_id for each in present.columns if each.name in names], execution)
+
+
+def _check_not_moved(before: TableDescriptor, present: TableDescriptor) -> None:
+    """Check that a table has the same partitions, children and primary index as then."""
+    refused = f'the rows that table "{present.name}" had then cannot be queried'
+    if before.partition_key and present.partition_key and before.partition_key.moves != present.partition_key.moves:
+        raise ObjectNotInStateError(
+            f"{refused}: a partition was attached, detached or dropped since",
+            hint="Query the partitions by their names.  BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
+        )
+    if before.child_moves != present.child_moves:
+        raise ObjectNotInStateError(
+            f"{refused}: a table has begun or ceased to inherit from it since",
+            hint="BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
+        )
+    if present.partition_key is None and before.primary.index_id != present.primary.index_id:
+        raise ObjectNotInStateError(
+            f"{refused}: it was emptied by TRUNCATE or written anew since", hint="BACKUP ... AS OF SYSTEM TIME still reads them."
+        )
+
+
+async def _check_had_columns(before: TableDescriptor, present: TableDescriptor, read: list[int], execution: Execution) -> None:
+    """Check that NULL is the right value for each column that is read, and that the rows lacked then.  read: ids of columns."""
+    lacking = lacking_columns(before, present, read)
+    if not lacking:
+        return
+    then = await execution.txn.read_timestamp()
+    found = await table_versions(execution.services.begin, present.table_id, then, execution.catalog.known_from)
+    versions = [*(table for _, table in found if table is not None), present]
+    for column in lacking:
+        if not column.nullable or was_filled(column, versions):
+            raise lacking_error(present, column)
 
 
 def moment_of(text: str, now_us: int) -> Timestamp | TimeOfDay:

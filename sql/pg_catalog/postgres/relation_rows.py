@@ -284,38 +284,47 @@ def constraint_rows(view: CatalogView) -> Rows:
             "confdeltype": " ",
             "confmatchtype": " ",
         }
-        numbers = attribute_numbers(table)
-        for found in view.indexes_of(table):
-            if found.is_constraint:
-                key = [numbers.get(part.column_id, 0) for part in found.index.columns]
-                # Without conperiod, pg_dump would drop WITHOUT OVERLAPS from a key.  It copies the text of an exclusion constraint.
-                is_exclusion = found.index.exclusion and not (found.index.has_period and view.postgres.has_newer_catalog)
-                kind = "x" if is_exclusion else "p" if found.is_primary or found.index.is_key else "u"
-                own: Fields = {
-                    "oid": found.oid,
-                    "conname": found.index.name,
-                    "contype": kind,
-                    "conindid": found.oid,
-                    "conkey": tuple(key),
-                    "conperiod": found.index.has_period,
-                    "conexclop": exclusion_oids(table, found.index),
-                }
-                yield common | own | _timing(found.index) | _inherited(parent_oid(view, found.oid) if found.index.parent_index else None)
+        yield from _index_constraint_rows(view, table, common)
         for trigger in table.triggers:
             if trigger.is_constraint:
-                own = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
+                own: Fields = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
                 yield common | own | _timing(trigger)
-        above = {each.name: oid for parent in filter(None, [parent_of(view, table)]) for oid, each in row_constraint_oids(parent)}
-        for oid, constraint in row_constraint_oids(table):
-            if isinstance(constraint, ForeignKeyDescriptor):
-                yield common | {"oid": oid} | _foreign_key(view, table, constraint) | _inherited(above.get(constraint.parent_key))
-            elif constraint.not_null is None:
-                own = (
-                    inheritance_of(view, table, constraint) if table.inherits_from else _inherited(0 if constraint.name in above else None)
-                )
-                yield common | {"oid": oid} | _check(view, table, constraint) | own
-        for each in partition_references(view, table):
-            yield common | {"oid": each.oid} | _foreign_key(view, table, each.key) | _inherited(each.parent_oid)
+        yield from _row_constraint_rows(view, table, common)
+
+
+def _index_constraint_rows(view: CatalogView, table: TableDescriptor, common: Fields) -> Rows:
+    """Yield the primary key, and the unique and exclusion constraints.  common: the fields of all constraints of the table."""
+    numbers = attribute_numbers(table)
+    for found in view.indexes_of(table):
+        if not found.is_constraint:
+            continue
+        key = [numbers.get(part.column_id, 0) for part in found.index.columns]
+        # Without conperiod, pg_dump would drop WITHOUT OVERLAPS from a key.  It copies the text of an exclusion constraint.
+        is_exclusion = found.index.exclusion and not (found.index.has_period and view.postgres.has_newer_catalog)
+        kind = "x" if is_exclusion else "p" if found.is_primary or found.index.is_key else "u"
+        own: Fields = {
+            "oid": found.oid,
+            "conname": found.index.name,
+            "contype": kind,
+            "conindid": found.oid,
+            "conkey": tuple(key),
+            "conperiod": found.index.has_period,
+            "conexclop": exclusion_oids(table, found.index),
+        }
+        yield common | own | _timing(found.index) | _inherited(parent_oid(view, found.oid) if found.index.parent_index else None)
+
+
+def _row_constraint_rows(view: CatalogView, table: TableDescriptor, common: Fields) -> Rows:
+    """Yield the foreign keys and CHECK constraints, and then the foreign keys' rows for referenced partitions."""
+    above = {each.name: oid for parent in filter(None, [parent_of(view, table)]) for oid, each in row_constraint_oids(parent)}
+    for oid, constraint in row_constraint_oids(table):
+        if isinstance(constraint, ForeignKeyDescriptor):
+            yield common | {"oid": oid} | _foreign_key(view, table, constraint) | _inherited(above.get(constraint.parent_key))
+        elif constraint.not_null is None:
+            own = inheritance_of(view, table, constraint) if table.inherits_from else _inherited(0 if constraint.name in above else None)
+            yield common | {"oid": oid} | _check(view, table, constraint) | own
+    for each in partition_references(view, table):
+        yield common | {"oid": each.oid} | _foreign_key(view, table, each.key) | _inherited(each.parent_oid)
 
 
 def _inherited(parent: int | None) -> Fields:
