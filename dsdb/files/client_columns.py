@@ -63,8 +63,6 @@ def for_clients(
     keeps_texts: a computed DECIMAL that no decimal of Arrow holds stays text, instead of an error or a warning.
     digits_max: the most digits of a computed DECIMAL, if the reader holds fewer than Arrow.
     """
-    import pyarrow as pa
-
     from dsdb.files.decimal_columns import WIDE_DIGITS_MAX, Reader, decimal_converter
 
     known, is_whole = batches, True
@@ -77,15 +75,24 @@ def for_clients(
         convert = _converter(column.type, has_structs)
         if _needs_scale(column):
             convert = decimal_converter(column, (batch.column(place) for batch in known), reader)
-        if has_structs and (wide := _wide_decimal(column.type)) is not None:
-            convert = partial(_as_wide, wide=wide, name=column.name, place=place)
-        if has_structs and (column.type.is_array or column.type.is_row):
-            may_nest = has_nested_lists and column.type.is_array and not has_list_items(column.type)
-            convert = _Shapes(column, place, convert, _dimensions(known, place) if may_nest else 1).convert
+        if has_structs:
+            if (wide := _wide_decimal(column.type)) is not None:
+                convert = partial(_as_wide, wide=wide, name=column.name, place=place)
+            if column.type.is_array or column.type.is_row:
+                may_nest = has_nested_lists and column.type.is_array and not has_list_items(column.type)
+                convert = _Shapes(column, place, convert, _dimensions(known, place) if may_nest else 1).convert
         if convert is not None:
             converters[place] = convert
     if not converters:
         return schema, iter(batches)
+    return _converted_result(schema, batches, converters)
+
+
+def _converted_result(
+    schema: "pa.Schema", batches: "Iterable[pa.RecordBatch]", converters: "dict[int, Callable[[pa.Array], pa.Array]]"
+) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
+    """Apply converters to the columns at their places.  The conversion of an empty batch shows the new types."""
+    import pyarrow as pa
 
     def converted(batch: "pa.RecordBatch") -> "list[pa.Array]":
         return [converters[place](column) if place in converters else column for place, column in enumerate(batch.columns)]

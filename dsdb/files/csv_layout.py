@@ -167,37 +167,61 @@ def _offset_after_lines(data: bytes, count: int) -> int:
     return at
 
 
+class _Trial(msgspec.Struct, frozen=True, kw_only=True):
+    """How well a delimiter divides the first rows."""
+
+    delimiter: bytes
+    rows_alike: int = 0
+    """The number of rows with the most common width; 0 if that is one field."""
+    fits: bool = False
+    """All rows have one width, which is the expected one."""
+    only_ends_header: bool = False
+    """As the comma in `a;b;c,` does."""
+
+
 def _delimiter(name: str, data: bytes, begin: int, dialect: Dialect, options: FileOptions, known: Sequence[str], width: int) -> bytes:
     """Detect the delimiter.  Raises ProgrammingError if two are equally likely."""
     if width == 1:
         return dialect.delimiter
     folded = {one.lower() for one in known}
-    fitting, best, rows_best = [], dialect.delimiter, 0
-    ending = []
+    # The first entry wins if no delimiter divides the rows.
+    trials = [_Trial(delimiter=dialect.delimiter)]
     for delimiter in dict.fromkeys((dialect.delimiter, *_CANDIDATES)):
         rows = first_rows(data, begin, msgspec.structs.replace(dialect, delimiter=delimiter))
         if not rows:
             continue
-        names = [one.lower() for one in rows[0].names]
-        if options.header and folded.issuperset(names):
+        if options.header and folded.issuperset(map(str.lower, rows[0].names)):
             return delimiter
-        if options.header and len(names) > 1 and len(_without_end(names)) == 1:
-            # It only ends the header, as the comma in `a;b;c,` does.  So it counts only if no other delimiter divides the names.
-            ending.append(delimiter)
-        if options.header and _surplus_below(rows) and len(_cut(rows)[0].fields) > 1:
-            rows = _cut(rows)
-        [(common, count)] = Counter(len(row.fields) for row in rows).most_common(1)
-        if common > 1 and count == len(rows) and (width in (0, common) or _surplus(rows, width)):
-            fitting.append(delimiter)
-        if common > 1 and count > rows_best:
-            best, rows_best = delimiter, count
-    fitting = [one for one in fitting if one not in ending] or fitting
-    if len(fitting) < 2:
-        return fitting[0] if fitting else best
+        trials.append(_trial(delimiter, rows, width, has_header=options.header))
+    fitting = _fitting(trials)
+    if not fitting:
+        return max(trials, key=lambda trial: trial.rows_alike).delimiter
+    if len(fitting) == 1:
+        return fitting[0]
     if dialect.delimiter not in fitting or (not options.header and _has_decimal_commas(data, begin, dialect)):
         found = " or ".join("a tab" if one == b"\t" else repr(one.decode()) for one in fitting)
         raise ProgrammingError(f"{name}: the delimiter may be {found}", hint="Give the DELIMITER.")
     return dialect.delimiter
+
+
+def _trial(delimiter: bytes, rows: Sequence[Row], width: int, *, has_header: bool) -> _Trial:
+    """Judge a delimiter by the rows that it gives.  width: expected number of columns, 0 if unknown."""
+    names = rows[0].names
+    only_ends_header = has_header and len(names) > 1 and len(_without_end(names)) == 1
+    if has_header and _surplus_below(rows) and len(_cut(rows)[0].fields) > 1:
+        rows = _cut(rows)
+    [(common, count)] = Counter(len(row.fields) for row in rows).most_common(1)
+    if common <= 1:
+        return _Trial(delimiter=delimiter)
+    fits = count == len(rows) and (width in (0, common) or bool(_surplus(rows, width)))
+    return _Trial(delimiter=delimiter, rows_alike=count, fits=fits, only_ends_header=only_ends_header)
+
+
+def _fitting(trials: Sequence[_Trial]) -> list[bytes]:
+    """Return the delimiters that fit.  One that only ends the header counts only if no other divides the names."""
+    fitting = [trial for trial in trials if trial.fits]
+    dividing = [trial for trial in fitting if not trial.only_ends_header]
+    return [trial.delimiter for trial in dividing or fitting]
 
 
 def _has_decimal_commas(data: bytes, begin: int, dialect: Dialect) -> bool:
@@ -210,29 +234,43 @@ def _has_decimal_commas(data: bytes, begin: int, dialect: Dialect) -> bool:
 
 def _check_header(name: str, rows: Sequence[Row], known: Sequence[str]) -> None:
     """Raise DataError if the first row is not a header, but a title, a group of columns, or data."""
-    first, names = rows[0], rows[0].names
-    folded = {one.lower() for one in known}
-    where = f"{name}, line {first.line}"
-    shown = ", ".join(names)[:80]
+    names = rows[0].names
+    where, shown = f"{name}, line {rows[0].line}", ", ".join(names)[:80]
     if known:
-        below = next((row for row in rows[1:_TITLE_ROWS_MAX] if folded.issuperset(one.lower() for one in row.names)), None)
-        if below is not None and not folded.issuperset(one.lower() for one in names if one):
+        if (below := _known_header_below(rows, known)) is not None:
             raise _no_header(where, f"{shown!r} is no header of the table, but line {below.line} is", below.line - 1)
         return
-    width = Counter(len(row.fields) for row in rows[1:] or rows).most_common(1)[0][0]
-    is_narrow, named = width > len(names), _without_end(names)
-    if is_narrow or "" in named[1:] or any(field.text.strip() for row in rows for field in row.fields[len(named) : len(names)]):
-        # A title leaves most columns without a name.  Otherwise the row is the header, unless a better one follows.
-        is_title = 2 * sum(map(bool, names)) <= max(width, 3)
-        below = _header_below(rows, width, is_title=is_title)
-        if is_narrow or is_title or below is not None:
-            what = f"{counted(len(names), 'field')}, and {width} below" if is_narrow else "some columns have no name"
-            error = _no_header(where, f"{shown!r} is no header: {what}", None if below is None else below.line - 1)
-            error.hint = f"{error.hint} DELIMITER ',' if there is one column." if len(names) == 1 else error.hint
-            raise error
+    _check_names_all_columns(rows, where, shown)
     if _are_data(names):
         hint = "Give HEADER false (--no-header) if rows begin there, else name the columns by letters."
         raise DataError(f"{where}: {shown!r} looks like a row, and not like a header", sqlstate="22P04", hint=hint)
+
+
+def _known_header_below(rows: Sequence[Row], known: Sequence[str]) -> Row | None:
+    """Return a later row that has only known names, if the first row has others."""
+    folded = {one.lower() for one in known}
+    if folded.issuperset(one.lower() for one in rows[0].names if one):
+        return None
+    return next((row for row in rows[1:_TITLE_ROWS_MAX] if folded.issuperset(one.lower() for one in row.names)), None)
+
+
+def _check_names_all_columns(rows: Sequence[Row], where: str, shown: str) -> None:
+    """Raise DataError if the first row leaves columns without a name, and is likely to be a title.  where, shown: its place and text."""
+    names = rows[0].names
+    width = Counter(len(row.fields) for row in rows[1:] or rows).most_common(1)[0][0]
+    is_narrow, named = width > len(names), _without_end(names)
+    has_unnamed_values = any(field.text.strip() for row in rows for field in row.fields[len(named) : len(names)])
+    if not (is_narrow or "" in named[1:] or has_unnamed_values):
+        return
+    # A title leaves most columns without a name.  Otherwise the row is the header, unless a better one follows.
+    is_title = 2 * sum(map(bool, names)) <= max(width, 3)
+    below = _header_below(rows, width, is_title=is_title)
+    if is_narrow or is_title or below is not None:
+        what = f"{counted(len(names), 'field')}, and {width} below" if is_narrow else "some columns have no name"
+        error = _no_header(where, f"{shown!r} is no header: {what}", None if below is None else below.line - 1)
+        if len(names) == 1:
+            error.hint = f"{error.hint} DELIMITER ',' if there is one column."
+        raise error
 
 
 def _no_header(where: str, what: str, skip: int | None) -> DataError:

@@ -21,7 +21,7 @@ from typing import IO, Any
 from dsdb.errors import DataError, ProgrammingError
 from dsdb.files.csv_layout import first_rows
 from dsdb.files.writing import Sink
-from dsdb.protocol.delimited import Dialect
+from dsdb.protocol.delimited import Dialect, Field
 from dsdb.sql.types.sql_type import SqlType
 
 _CHARACTERS = 1 << 20
@@ -93,21 +93,30 @@ def stdin_options(sql: str, data: bytes, types: Sequence[SqlType], *, has_header
     if len(types) == 1:
         return {"format": "text"} if is_dumped or _is_text_line(sample, may_be=dumped is not None) else {"format": "csv", "delimiter": ","}
     rows = [row.fields for row in first_rows(sample, 0, _COMMAS)]
+    lines = _divided_by_tabs(sample, len(rows))
     has_commas = bool(rows) and all(len(row) == len(types) for row in rows)
-    csv = {"format": "csv", "delimiter": ","} if has_commas else {"format": "csv"}
-    lines = [line.rstrip(b"\r").split(b"\t") for line in sample.split(b"\n", len(rows) + 1)[: max(1, len(rows))] if line]
-    if not lines or len(lines[0]) != len(types):
-        return csv
-    if not has_commas or is_dumped:
+    has_tabs = bool(lines) and len(lines[0]) == len(types)
+    if has_tabs and (not has_commas or is_dumped or _fits_only_tabs(rows, lines, types, has_header=has_header)):
         return {"format": "text"}
-    if any(len(line) != len(types) for line in lines) or not any(b"\t" in f.text for row in rows for f in row if not f.is_quoted):
-        return csv
+    return {"format": "csv", "delimiter": ","} if has_commas else {"format": "csv"}
+
+
+def _divided_by_tabs(sample: bytes, count: int) -> list[list[bytes]]:
+    """Return the fields of the first `count` lines, at least of one, without the empty lines."""
+    return [line.rstrip(b"\r").split(b"\t") for line in sample.split(b"\n", count + 1)[: max(1, count)] if line]
+
+
+def _fits_only_tabs(rows: Sequence[list[Field]], lines: Sequence[list[bytes]], types: Sequence[SqlType], *, has_header: bool) -> bool:
+    """Decide between commas and tabs by the values.  rows, lines: as these divide the sample.  Raises ProgrammingError if both fit."""
+    has_unquoted_tab = any(b"\t" in field.text for row in rows for field in row if not field.is_quoted)
+    if not has_unquoted_tab or any(len(line) != len(types) for line in lines):
+        return False
     begin = int(has_header)
-    may_be_csv = all(_are_values([f.text for f in row], types, b"") for row in rows[begin:])
+    may_be_csv = all(_are_values([field.text for field in row], types, b"") for row in rows[begin:])
     may_be_text = all(_are_values(line, types, rb"\N") for line in lines[begin:])
     if may_be_csv and may_be_text:
         raise ProgrammingError("STDIN: tabs or commas may separate the fields", hint=_HINT)
-    return {"format": "text"} if may_be_text else csv
+    return may_be_text
 
 
 def _is_text_line(sample: bytes, *, may_be: bool) -> bool:

@@ -100,42 +100,74 @@ def _reason_of_digits(texts: "pa.Array", too_long: str) -> tuple[int, str]:
 
 def _reason(texts: "pa.Array", before: SqlType, marked_as: str | None) -> tuple[int, str] | None:
     """Return the row that makes a column text, and why.  marked_as: how the file marks some values as text, so that they are no numbers."""
+    if marked_as and _all_match(texts, _NUMBER):
+        return _first(texts.is_valid(), True), f"or a value below it is {marked_as}"
+    for form, shown, reason in _REASONS:
+        if _all_match(texts, form) and (row := _first(_matching(texts, shown), True)) >= 0:
+            return row, reason
+    if _all_match(texts, _ISO_TIME):
+        return _reason_of_times(texts)
+    if found := _reason_of_outlier(texts, before, marked_as) or _reason_of_missing_value(texts):
+        return found
+    return None if before == TEXT else (_first(texts.is_valid(), True), f"or a value below it is no {before}")
+
+
+def _reason_of_times(texts: "pa.Array") -> tuple[int, str]:
+    """Return the row to blame in a column whose values all look like dates or times."""
     import pyarrow.compute as pc
 
-    def matching(pattern: str) -> "pa.Array":
-        return pc.match_substring_regex(texts, rf"^\s*(?:{pattern})\s*$")
+    values = texts.drop_null()
+    # The shortest beginning of the column that has no common type ends with the value to blame.
+    end = bisect_left(range(1, len(values)), True, key=lambda count: time_type(values[:count]) is None)
+    row = pc.indices_nonzero(texts.is_valid())[end].as_py()
+    if time_type(values) is not None:
+        row = _first(_matching(texts, _ISO_TIME), True)
+    return row, "is no valid date or time" if time_type(texts.slice(row, 1)) is None else "mixes times with and without a zone"
 
-    def first(chosen: "pa.Array", value: bool) -> int:
-        return int(pc.index(chosen, value).as_py())
 
-    if marked_as and first(matching(_NUMBER), False) < 0:
-        return first(texts.is_valid(), True), f"or a value below it is {marked_as}"
-    for form, shown, reason in _REASONS:
-        if first(matching(form), False) < 0 and (row := first(matching(shown), True)) >= 0:
-            return row, reason
-    is_time = matching(_ISO_TIME)
-    if first(is_time, False) < 0:
-        values = texts.drop_null()
-        # The shortest beginning of the column that has no common type ends with the value to blame.
-        end = bisect_left(range(1, len(values)), True, key=lambda count: time_type(values[:count]) is None)
-        row = pc.indices_nonzero(texts.is_valid())[end].as_py()
-        if time_type(values) is not None:
-            row = first(is_time, True)
-        return row, "is no valid date or time" if time_type(texts.slice(row, 1)) is None else "mixes times with and without a zone"
+def _reason_of_outlier(texts: "pa.Array", before: SqlType, marked_as: str | None) -> tuple[int, str] | None:
+    """Return the first row that is not of the kind which the other values suggest."""
+    import pyarrow.compute as pc
+
     for form, kind in _KINDS:
-        is_alike = matching(form)
+        is_alike = _matching(texts, form)
         others = texts.filter(pc.invert(is_alike))
         alike = len(texts) - texts.null_count - len(others)
         is_usual = alike > len(others) or (alike >= _ALIKE_MIN and len(others.unique()) == 1)
-        if len(others) and (is_usual or (alike and (before != TEXT or (marked_as and form == _DOCUMENT)))):
-            return first(is_alike, False), f"is no {kind}"
-    is_missing = matching(_NO_VALUE)
-    if (row := first(is_missing, True)) >= 0:
+        is_expected = before != TEXT or (marked_as and form == _DOCUMENT)
+        if len(others) and (is_usual or (alike and is_expected)):
+            return _first(is_alike, False), f"is no {kind}"
+    return None
+
+
+def _reason_of_missing_value(texts: "pa.Array") -> tuple[int, str] | None:
+    """Return the first row with a word for a missing value, if such words seem to be meant as NULL."""
+    import pyarrow.compute as pc
+
+    is_missing = _matching(texts, _NO_VALUE)
+    if (row := _first(is_missing, True)) >= 0:
         others = ColumnType()
         others.add(texts.filter(pc.invert(is_missing)).cast("binary"))
-        if others.type() != TEXT or first(matching(r"\\N"), True) >= 0:
+        if others.type() != TEXT or _first(_matching(texts, r"\\N"), True) >= 0:
             return row, "stands for a missing value only if NULL (--null) names it"
-    return None if before == TEXT else (first(texts.is_valid(), True), f"or a value below it is no {before}")
+    return None
+
+
+def _matching(texts: "pa.Array", pattern: str) -> "pa.Array":
+    import pyarrow.compute as pc
+
+    return pc.match_substring_regex(texts, rf"^\s*(?:{pattern})\s*$")
+
+
+def _all_match(texts: "pa.Array", pattern: str) -> bool:
+    return _first(_matching(texts, pattern), False) < 0
+
+
+def _first(chosen: "pa.Array", value: bool) -> int:
+    """Return the first row that has a value, or -1."""
+    import pyarrow.compute as pc
+
+    return int(pc.index(chosen, value).as_py())
 
 
 class Spellings:

@@ -57,6 +57,17 @@ class TextFile:
         self.header_line = layout.line
         # Semicolons as delimiters suggest that commas are decimal separators.
         self._may_group = options.finds_delimiter and options.decimal is None and layout.dialect.delimiter == b";"
+        self._read_header(layout, options, known, columns)
+        keys = self._name_trailing_fields(layout, known, columns)
+        if not self.names and (data[layout.begin :].strip() or stream.has_more):
+            hint = "Give SKIP (--skip): the number of lines above the header.  HEADER false (--no-header) if there is none."
+            raise DataError(f"{file.name}, line {layout.line}: the header names no column", sqlstate="22P04", hint=hint)
+        dialect = layout.dialect if options.is_csv else Dialect(layout.dialect.delimiter, is_text=True)
+        self._rows = DelimitedPieces(file.name, stream, dialect, keys, options.null, layout.begin)
+
+    def _read_header(self, layout: CsvLayout, options: FileOptions, known: Sequence[str], columns: Sequence[str]) -> None:
+        """Set the names of the columns.  Those in the options replace the first ones.  Raises DataError, ProgrammingError."""
+        file = self.file
         if layout.undecoded is not None and not columns and not (known and options.ignores_extra):
             what = f"no {options.encoding or 'UTF-8'}: {layout.undecoded.decode(errors='backslashreplace')[:80]}"
             raise DataError(f"{file.name}, line {layout.line}: {what}", sqlstate="22P04", hint=ENCODING_HINT)
@@ -68,8 +79,13 @@ class TextFile:
         if self.names and len(options.names) > len(self.names):
             raise ProgrammingError(f"{file.name} has {counted(len(self.names), 'column')}, but {len(options.names)} are named")
         self.names = self.names and tuple(unique_names([*options.names, *self.names[len(options.names) :]]))
+
+    def _name_trailing_fields(self, layout: CsvLayout, known: Sequence[str], columns: Sequence[str]) -> tuple[str, ...]:
+        """Give a key to each field after the last name of the header, and return the keys of all fields."""
         names = list(self.names)
-        for place in range(len(names) + 1, layout.width + layout.surplus + 1) if names else ():
+        if not names:
+            return ()
+        for place in range(len(names) + 1, layout.width + layout.surplus + 1):
             name = None if columns or place > layout.width or _name_at(place) in names else _name_at(place)
             if name is not None and name in known:
                 self.names += (name,)
@@ -77,11 +93,7 @@ class TextFile:
             else:
                 names.append(f"\0{place}")
                 self._unnamed[names[-1]] = None if known else name
-        if not self.names and (data[layout.begin :].strip() or stream.has_more):
-            hint = "Give SKIP (--skip): the number of lines above the header.  HEADER false (--no-header) if there is none."
-            raise DataError(f"{file.name}, line {layout.line}: the header names no column", sqlstate="22P04", hint=hint)
-        dialect = layout.dialect if options.is_csv else Dialect(layout.dialect.delimiter, is_text=True)
-        self._rows = DelimitedPieces(file.name, stream, dialect, tuple(names), options.null, layout.begin)
+        return tuple(names)
 
     def _name_columns(self, layout: CsvLayout, columns: Sequence[str]) -> None:
         """Name the columns: as given, as in the header, or f0, f1 and so on."""

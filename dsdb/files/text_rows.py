@@ -194,30 +194,41 @@ class TextSource:
             return
         for piece in opened.pieces(list(names.values()), has_others=self._has_others):
             self.check(piece, names)
-            bad = dict(piece.faults)
-            arrays = []
-            for column in self._wanted:
-                texts = piece.columns[names[column.name]] if column.name in names else pa.nulls(piece.rows, pa.binary())
-                converted, found = self.parse_column(texts, column)
-                arrays.append(converted)
-                if found and self._options.ignores_errors:
-                    found = refused_values(texts, found, column.type, self._options)
-                for at, fault in found:
-                    bad.setdefault(at, fault)
-                if piece.may_group and column.type.is_numeric and not column.type.is_integer:
-                    bad = _ambiguous_numbers(texts, column.name) | bad
-            batch = pa.RecordBatch.from_arrays(arrays, [name for name, _ in self.columns])
+            batch, bad = self._parsed(piece, names)
             kept = None
             if bad or piece.ragged:
-                empty = _rows_without_values(piece, bad)
-                if empty and not self._empty_rows:
-                    self._first_empty_line = next(record.line for record in piece.records() if record.number in empty)
-                self._empty_rows += len(empty)
-                bad = {at: fault for at, fault in bad.items() if at not in empty}
-                self._reject_bad_rows(file, piece, bad)
-                kept = [at for at in range(batch.num_rows) if at not in bad and at not in empty]
+                left_out = self._leave_out(file, piece, bad)
+                kept = [at for at in range(batch.num_rows) if at not in left_out]
                 batch = batch.take(pa.array(kept, pa.int64()))
             yield batch, piece, kept
+
+    def _parsed(self, piece: Piece, names: Mapping[str, str]) -> "tuple[pa.RecordBatch, dict[int, Fault]]":
+        """Return the values of all rows of a piece, and the first fault of each bad row.  names: the file's by the table's."""
+        import pyarrow as pa
+
+        bad = dict(piece.faults)
+        arrays = []
+        for column in self._wanted:
+            texts = piece.columns[names[column.name]] if column.name in names else pa.nulls(piece.rows, pa.binary())
+            converted, found = self.parse_column(texts, column)
+            arrays.append(converted)
+            if found and self._options.ignores_errors:
+                found = refused_values(texts, found, column.type, self._options)
+            for at, fault in found:
+                bad.setdefault(at, fault)
+            if piece.may_group and column.type.is_numeric and not column.type.is_integer:
+                bad = _ambiguous_numbers(texts, column.name) | bad
+        return pa.RecordBatch.from_arrays(arrays, [name for name, _ in self.columns]), bad
+
+    def _leave_out(self, file: Location, piece: Piece, bad: Mapping[int, Fault]) -> frozenset[int]:
+        """Count the bad rows that have no values, and reject the others.  Returns the positions of both."""
+        empty = _rows_without_values(piece, bad)
+        if empty and not self._empty_rows:
+            self._first_empty_line = next(record.line for record in piece.records() if record.number in empty)
+        self._empty_rows += len(empty)
+        rejected = {at: fault for at, fault in bad.items() if at not in empty}
+        self._reject_bad_rows(file, piece, rejected)
+        return empty.union(rejected)
 
     def check(self, piece: Piece, names: Mapping[str, str]) -> None:
         """Check a piece before its texts are parsed.  Subclasses override this.  names: the file's name of each column."""
@@ -399,51 +410,80 @@ def columns_in(
     end the reading.  Raises DataError, OperationalError.
     """
     types = {} if types is None else types
-    doubts: dict[str, str | None] = {}
-    unnamed: dict[str, str] = {}
-    first_fault, is_done, headers = None, False, _Headers(options)
-    is_json = options.format == "jsonl"
-    if is_json and options.names:
+    if options.format == "jsonl" and options.names:
         types |= {name: ColumnType() for name in (*options.names, *(name for file in files for name, _ in file.folders))}
-    given = list(types) if options.names else None
+    inference = _Inference(options, only, types)
     for file in files:
-        opened = TextFile(file, options)
-        columns = headers.add(opened, only)
-        types |= {name: ColumnType() for name in columns.values() if name not in types}
-        for found in types.values():
-            found.begin_file()
-        for piece in opened.pieces(given if is_json else list(columns), has_others=True):
-            if is_json:
-                columns = headers.add_keys(file, options, piece.columns, types)
-            if piece.faults and first_fault is None:
-                number, fault = min(piece.faults.items())
-                record = next(record for record in piece.records() if record.number == number)
-                first_fault = BadRow(file.name, record.line, fault.column, fault.reason, record.text).error(fault.hint or "Correct it.")
-            for own_name, texts in piece.columns.items():
-                name = columns.get(own_name, own_name)
-                found = types.setdefault(name, ColumnType())
-                if name.lower() in options.types:
-                    continue
-                before, array = found.type(), found.without_quoted_nulls(texts, options)
-                _add(found, array, options, is_string=_is_string(piece, own_name))
-                if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
-                    doubt = text_warning(array, piece, own_name, before, found.too_long)
-                    doubts[name] = doubt and f"{file.name}, {doubt}"
-            if is_done := is_enough(piece):
-                break
-        check_column_names(file.name, types)
-        where = f"{file.name}, line {opened.header_line}"
-        unnamed |= {name: f'{where}: a column has no name in the header, and is named "{name}"' for name in opened.given_names}
-        if is_done:
+        if inference.read(file, is_enough):
             break
     if not types:
         hint = "Make the table by CREATE TABLE."
-        raise first_fault or DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint=hint)
-    chosen = _chosen(headers.in_order(types), only)
-    warnings = [doubt for name in chosen if (doubt := doubts.get(name)) and types[name].type() == TEXT]
-    warnings += [unnamed[name] for name in chosen if name in unnamed]
-    wanted = [WantedColumn(name, options.types.get(name.lower()) or types[name].type(), nullable=True) for name in chosen]
-    return FoundColumns(wanted, headers.keys, warnings)
+        raise inference.first_fault or DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint=hint)
+    return inference.found_columns()
+
+
+class _Inference:
+    """The names and types of the columns in the files so far, and the warnings about them.  only, types: as of `columns_in`."""
+
+    def __init__(self, options: FileOptions, only: Sequence[str] | None, types: dict[str, ColumnType]) -> None:
+        self._options, self._only, self._types = options, only, types
+        self._headers = _Headers(options)
+        self._given = list(types) if options.names else None
+        """The keys to read from JSON, None for all."""
+        self._doubts: dict[str, str | None] = {}
+        """For each column that has become text, the warning about that, if it needs one."""
+        self._unnamed: dict[str, str] = {}
+        """The warning for each column that has no name in a header."""
+        self.first_fault: Exception | None = None
+        """The error of the first bad row, which explains why there are no columns."""
+
+    def read(self, file: Location, is_enough: Callable[[Piece], bool]) -> bool:
+        """Add the columns and values of a file.  Returns whether `is_enough` has ended the reading."""
+        opened, is_json, is_done = TextFile(file, self._options), self._options.format == "jsonl", False
+        columns = self._headers.add(opened, self._only)
+        self._types |= {name: ColumnType() for name in columns.values() if name not in self._types}
+        for found in self._types.values():
+            found.begin_file()
+        for piece in opened.pieces(self._given if is_json else list(columns), has_others=True):
+            if is_json:
+                columns = self._headers.add_keys(file, self._options, piece.columns, self._types)
+            if piece.faults and self.first_fault is None:
+                self.first_fault = _first_error(file, piece)
+            self._add_values(file, piece, columns)
+            if is_done := is_enough(piece):
+                break
+        check_column_names(file.name, self._types)
+        where = f"{file.name}, line {opened.header_line}"
+        self._unnamed |= {name: f'{where}: a column has no name in the header, and is named "{name}"' for name in opened.given_names}
+        return is_done
+
+    def _add_values(self, file: Location, piece: Piece, columns: Mapping[str, str]) -> None:
+        """Widen the types for the values of a piece.  columns: the table's names by the file's."""
+        for own_name, texts in piece.columns.items():
+            name = columns.get(own_name, own_name)
+            found = self._types.setdefault(name, ColumnType())
+            if name.lower() in self._options.types:
+                continue
+            before, array = found.type(), found.without_quoted_nulls(texts, self._options)
+            _add(found, array, self._options, is_string=_is_string(piece, own_name))
+            if name not in self._doubts and array.null_count < len(array) and found.type() == TEXT:
+                doubt = text_warning(array, piece, own_name, before, found.too_long)
+                self._doubts[name] = doubt and f"{file.name}, {doubt}"
+
+    def found_columns(self) -> FoundColumns:
+        """Return the wanted columns.  A type in the options replaces the inferred one."""
+        types, chosen = self._types, _chosen(self._headers.in_order(self._types), self._only)
+        warnings = [doubt for name in chosen if (doubt := self._doubts.get(name)) and types[name].type() == TEXT]
+        warnings += [self._unnamed[name] for name in chosen if name in self._unnamed]
+        wanted = [WantedColumn(name, self._options.types.get(name.lower()) or types[name].type(), nullable=True) for name in chosen]
+        return FoundColumns(wanted, self._headers.keys, warnings)
+
+
+def _first_error(file: Location, piece: Piece) -> Exception:
+    """Return the error for the first fault of a piece."""
+    number, fault = min(piece.faults.items())
+    record = next(record for record in piece.records() if record.number == number)
+    return BadRow(file.name, record.line, fault.column, fault.reason, record.text).error(fault.hint or "Correct it.")
 
 
 def inferred_source(

@@ -34,32 +34,48 @@ class WantedColumn(NamedTuple):
 
 def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
     """Parse texts as values of a column.  Returns the values, with NULL for bad ones, and the positions and reasons of these."""
-    import pyarrow as pa
-
-    from dsdb.sql.catalog.row_layouts import layout_column
-    from dsdb.sql.errors import SqlError
-    from dsdb.sql.types.array_format import text_of_json
-    from dsdb.sql.types.builtin.arrays import has_list_items
-    from dsdb.storage.encoding.row_arrow import datums_to_arrow
-    from dsdb.storage.errors import ValueRangeError
-
     texts, bad = _decoded(array, column.name, options)
     if options.format == "csv" and not column.type.is_text:
         texts = _without_quoted_nulls(texts, column, options.null)
     if not column.nullable and texts.null_count:
         bad += [(at, Fault(column.name, NOT_NULL)) for at, value in enumerate(texts.to_pylist()) if value is None]
-    spelled = to_sql_format(texts, column.type, options)
-    if (column.type.element or column.type).is_integer and options.format != "text" and _has_any(spelled, b".eE"):
-        spelled = whole_numbers(spelled, options, are_lists=column.type.is_array)
     has_objects = options.format == "jsonl" and (column.type.element or column.type).is_row
-    if column.type.is_array and options.format == "jsonl" and not has_objects:
-        text_of = partial(text_of_json, has_list_items=has_list_items(column.type))
-        spelled = pa.array([None if text is None else text_of(text) for text in spelled.to_pylist()], pa.string())
+    spelled = _spelled_as_sql(texts, column.type, options, has_objects=has_objects)
     found = _in_bulk(spelled, column.type)
     if found is not None:
         return found, bad
-    layout, parse = layout_column(0, column.type), _object_parser(column) if has_objects else _parser(column)
+    found, refused = _one_by_one(spelled, texts, column, _object_parser(column) if has_objects else _parser(column))
+    return found, bad + refused
+
+
+def _spelled_as_sql(texts: "pa.Array", sql_type: SqlType, options: FileOptions, *, has_objects: bool) -> "pa.Array":
+    """Convert local formats, whole numbers with a fraction, and lists of JSON to SQL's format.  has_objects: rows stay JSON."""
+    import pyarrow as pa
+
+    from dsdb.sql.types.array_format import text_of_json
+    from dsdb.sql.types.builtin.arrays import has_list_items
+
+    spelled = to_sql_format(texts, sql_type, options)
+    if (sql_type.element or sql_type).is_integer and options.format != "text" and _has_any(spelled, b".eE"):
+        spelled = whole_numbers(spelled, options, are_lists=sql_type.is_array)
+    if sql_type.is_array and options.format == "jsonl" and not has_objects:
+        text_of = partial(text_of_json, has_list_items=has_list_items(sql_type))
+        spelled = pa.array([None if text is None else text_of(text) for text in spelled.to_pylist()], pa.string())
+    return spelled
+
+
+def _one_by_one(
+    spelled: "pa.Array", texts: "pa.Array", column: WantedColumn, parse: Callable[[str], Any]
+) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
+    """Parse each text in Python, with a result as of `parse_column`.  texts: as the file has them, for the errors."""
+    from dsdb.sql.catalog.row_layouts import layout_column
+    from dsdb.sql.errors import SqlError
+    from dsdb.storage.encoding.row_arrow import datums_to_arrow
+    from dsdb.storage.errors import ValueRangeError
+
+    layout = layout_column(0, column.type)
     values: list[Any] = []
+    bad: list[tuple[int, Fault]] = []
     for at, text in enumerate(spelled.to_pylist()):
         value = None
         if text is not None:
