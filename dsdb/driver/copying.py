@@ -102,32 +102,19 @@ def read_copy(sql: str) -> "DriverCopy":
 def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None = None) -> int:
     """Run a COPY, and return the number of rows.  pipe: the file object for STDIN or STDOUT.  Raises DatabaseError."""
     copy = read_copy(sql)
-    name = copy.file if copy.file is not None else "STDIN" if copy.is_from else "STDOUT"
     given = dict(copy.options)
     is_true("FREEZE", given.pop("freeze", "false"))
     reject_file, rejects_max = given.pop("reject", None), given.pop("reject_max", "1000")
     is_resumable = is_true("RESUMABLE", given.pop("resumable", "false"))
     is_upsert = copy.is_from and is_true("UPSERT", given.pop("upsert", "false"))
-    named_format = "binary" if copy.format is not None and copy.format.is_binary else given.get("format")
-    if named_format == "binary" or (named_format == "text" and not copy.is_from):
-        raise NotSupportedError(f"COPY does not know PostgreSQL's format {named_format} here", sqlstate="0A000", hint="Use csv.")
-    if is_resumable and (copy.file is None or not copy.is_from):
-        raise ProgrammingError(f"COPY … {'FROM STDIN' if copy.is_from else 'TO'} is not resumable: only files can be read again")
-    if copy.where and (is_resumable or is_upsert):
-        raise NotSupportedError("COPY … WHERE cannot be resumable, or an upsert", sqlstate="0A000")
+    _check_supported(copy, is_resumable=is_resumable, is_upsert=is_upsert)
     if copy.file is None and pipe is None:
-        raise ProgrammingError(f"COPY … {name} needs a file object", hint="cursor.copy(sql, file)")
+        raise ProgrammingError(f"COPY … {'STDIN' if copy.is_from else 'STDOUT'} needs a file object", hint="cursor.copy(sql, file)")
     if copy.format is not None:
         return _copy_as_postgres(connection, copy, pipe, progress)
     plain = {"header": "false", **given}
     if not copy.is_from:
-        options = options_of(name, plain if copy.file is not None else {"format": "csv", **plain})
-        for_reading = sorted(given.keys() & {"encoding", "escape", "decimal", "date_format", "skip", "ignore_extra"})
-        if for_reading:
-            raise ProgrammingError(f"{for_reading[0].upper()} is an option of COPY … FROM", sqlstate="42601")
-        select = _selection(connection, copy)
-        place = located(copy.file) if copy.file is not None else None
-        return copy_out(connection, select, place, None if place is not None else sink_of(pipe, options.format), options, progress)
+        return _copy_to(connection, copy, plain, pipe, progress)
     rejection = RejectOptions(file=reject_file, rows_max=int(rejects_max))
     how: dict[str, Any] = {"is_resumable": is_resumable, "is_upsert": is_upsert, "where": copy.where}
     if copy.file is not None:
@@ -147,6 +134,35 @@ def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None,
             found = {"format": "csv"} if given.keys() & _CSV_ALONE else _detected_options(connection, sql, copy, files[0])
             plain = {**found, **plain}
         return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejection, progress, **how)[0]
+
+
+def _check_supported(copy: "DriverCopy", *, is_resumable: bool, is_upsert: bool) -> None:
+    """Refuse the formats, and the combinations of options, that the driver lacks.  Raises NotSupportedError, ProgrammingError."""
+    named_format = "binary" if copy.format is not None and copy.format.is_binary else copy.options.get("format")
+    if named_format == "binary" or (named_format == "text" and not copy.is_from):
+        raise NotSupportedError(f"COPY does not know PostgreSQL's format {named_format} here", sqlstate="0A000", hint="Use csv.")
+    if is_resumable and (copy.file is None or not copy.is_from):
+        raise ProgrammingError(f"COPY … {'FROM STDIN' if copy.is_from else 'TO'} is not resumable: only files can be read again")
+    if copy.where and (is_resumable or is_upsert):
+        raise NotSupportedError("COPY … WHERE cannot be resumable, or an upsert", sqlstate="0A000")
+
+
+def _copy_to(
+    connection: Connection,
+    copy: "DriverCopy",
+    given: dict[str, str],
+    pipe: IO[bytes] | IO[str] | None,
+    progress: Callable[[int], None] | None,
+) -> int:
+    """Run a COPY … TO a file or STDOUT.  given: the options of the file."""
+    options = options_of("STDOUT", {"format": "csv", **given}) if copy.file is None else options_of(copy.file, given)
+    for_reading = sorted(given.keys() & {"encoding", "escape", "decimal", "date_format", "skip", "ignore_extra"})
+    if for_reading:
+        raise ProgrammingError(f"{for_reading[0].upper()} is an option of COPY … FROM", sqlstate="42601")
+    select = _selection(connection, copy)
+    if copy.file is None:
+        return copy_out(connection, select, None, sink_of(pipe, options.format), options, progress)
+    return copy_out(connection, select, located(copy.file), None, options, progress)
 
 
 def _selection(connection: Connection, copy: "DriverCopy") -> str:

@@ -82,16 +82,10 @@ def ingest(
 
     if mode not in MODES:
         raise ProgrammingError(f"the mode of an ingest is {mode!r}", hint=f"It is one of {', '.join(MODES)}.")
-    if catalog_name not in (None, connection.database):
-        raise NotSupportedError(
-            f'the session is in database "{connection.database}", not in "{catalog_name}"', sqlstate="0A000", hint="Connect to that one."
-        )
-    if temporary and db_schema_name is not None:
-        raise ProgrammingError("a temporary table has no schema to choose", sqlstate="42P16")
+    schema = _schema_of(connection, catalog_name, db_schema_name, temporary=temporary)
     if primary_key and mode in _OF_EXISTING:
         raise ProgrammingError("a table that is there has its primary key", hint="Leave primary_key out.")
     key = (primary_key,) if isinstance(primary_key, str) else tuple(primary_key)
-    schema = "pg_temp" if temporary else db_schema_name
     qualifier = "" if schema is None else f"{quoted(schema)}."
     table, source = qualifier + quoted(table_name), data
     if not isinstance(data, text_rows.GuessedSource):
@@ -116,6 +110,16 @@ def ingest(
     if makes_types or mode == "replace":
         _drop_unused_types(connection)
     return count
+
+
+def _schema_of(connection: IngestConnection, catalog_name: str | None, db_schema_name: str | None, *, temporary: bool) -> str | None:
+    """Return the schema of the table, or None if the search path decides.  Raises NotSupportedError, ProgrammingError."""
+    if catalog_name not in (None, connection.database):
+        message = f'the session is in database "{connection.database}", not in "{catalog_name}"'
+        raise NotSupportedError(message, sqlstate="0A000", hint="Connect to that one.")
+    if temporary and db_schema_name is not None:
+        raise ProgrammingError("a temporary table has no schema to choose", sqlstate="42P16")
+    return "pg_temp" if temporary else db_schema_name
 
 
 def _attempt(connection: IngestConnection, run: Callable[[], int], *, is_one: bool) -> int:

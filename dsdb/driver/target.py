@@ -125,12 +125,7 @@ def parse_target(target: str | os.PathLike[str] | None, *, row_factory: RowFacto
         target = _SCHEMES[0]
     pairs = None if target is None or target == ":memory:" else _pairs_of(target)
     known = (pairs or {}) | {name: str(value) for name, value in keywords.items() if value is not None}
-    for name in (*known, *keywords):
-        if name not in _OPTIONS:
-            where = "the call" if name in keywords else "the URL"
-            raise InterfaceError(f"{where} has an unknown option {name!r}", hint=f"Known are {', '.join(_OPTIONS)}.")
-        if pairs is None and name in known and name in _OF_CLUSTERS:
-            raise InterfaceError(f"an embedded database has no option {name!r}", hint="Give a URL or a host, and no directory.")
+    _check_names(known, keywords, is_embedded=pairs is None)
     return Target(
         directory=None if pairs is not None or target is None or target == ":memory:" else os.fspath(target),
         user=known.get("user") or DEFAULT_USER,
@@ -143,6 +138,16 @@ def parse_target(target: str | os.PathLike[str] | None, *, row_factory: RowFacto
         options=read_settings(known.get("options", "")) | {name: value for name, value in known.items() if name in _SETTINGS},
         **({} if pairs is None else _hosts(known) | _tls(known)),
     )
+
+
+def _check_names(known: dict[str, str], keywords: dict[str, Any], *, is_embedded: bool) -> None:
+    """Refuse options that do not exist, or do not apply.  known: those with a value.  keywords: those of the call, also with None."""
+    for name in (*known, *keywords):
+        if name not in _OPTIONS:
+            where = "the call" if name in keywords else "the URL"
+            raise InterfaceError(f"{where} has an unknown option {name!r}", hint=f"Known are {', '.join(_OPTIONS)}.")
+        if is_embedded and name in known and name in _OF_CLUSTERS:
+            raise InterfaceError(f"an embedded database has no option {name!r}", hint="Give a URL or a host, and no directory.")
 
 
 def _pairs_of(target: str | os.PathLike[str]) -> dict[str, str] | None:

@@ -55,7 +55,8 @@ class UnreportedState:
         if is_known and tag == "DISCARD ALL":
             self.committed, self.doubts, self.called, kinds = [], {}, set(), []
         elif is_known and kinds and first_word(sql) in ("set", "reset") and len(self.committed + self._uncommitted) < SETTINGS_MAX:
-            self._uncommitted += [SettingStatement(repr(sql), sql, types, values)] if tag else []
+            if tag:
+                self._uncommitted.append(SettingStatement(repr(sql), sql, types, values))
             kinds = []
         elif self._uncommitted and (not is_known or (tag == "ROLLBACK" and in_transaction)):
             kinds.append(_SETTINGS)  # a savepoint or a COMMIT may have kept some of them
@@ -65,6 +66,11 @@ class UnreportedState:
             kinds.append("state of functions")
         self.doubts |= dict.fromkeys(kinds)
         if self._uncommitted and (tag == "COMMIT" or not in_transaction):
-            for statement in self._uncommitted if tag in ("COMMIT", "SET", "RESET") else ():
+            self._end_transaction(is_committed=tag in ("COMMIT", "SET", "RESET"))
+
+    def _end_transaction(self, *, is_committed: bool) -> None:
+        """Keep or forget the settings of a transaction.  A statement that is repeated moves to the end."""
+        if is_committed:
+            for statement in self._uncommitted:
                 self.committed = [*[each for each in self.committed if each != statement], statement]
-            self._uncommitted = []
+        self._uncommitted = []

@@ -113,25 +113,15 @@ class KeptTypes:
         if pa.types.is_unsigned_integer(kind) or pa.types.is_int8(kind):
             bounds = np.iinfo(str(kind))
             return str(kind), f"{plain} CHECK (VALUE BETWEEN {bounds.min} AND {bounds.max})"
-        if pa.types.is_float16(kind):
-            return str(kind), plain
-        if pa.types.is_timestamp(kind) and (kind.unit != "us" or kind.tz not in (None, "UTC")):
-            return f"timestamp {kind.unit} {kind.tz or ''}", plain
-        if pa.types.is_duration(kind) and kind.unit != "us":
-            return f"duration {kind.unit}", plain
-        if pa.types.is_dictionary(kind):
-            return "ordered" if kind.ordered else "category", plain
         if pa.types.is_struct(kind) and kind.num_fields and all(0 < len(name.encode()) <= _NAME_LETTERS_MAX for name in kind.names):
             fields = ", ".join(f"{quoted_name(field.name)} {self._type(part.field(at))}" for at, field in enumerate(kind))
             return "", self._define("TYPE", "struct", f"({fields})")
-        if is_list(kind) and not is_list(kind.value_type):
-            return f"array {kind.list_size}" if pa.types.is_fixed_size_list(kind) else "", f"{self._type(part.items())}[]"
-        # SQL's arrays are rectangular, so lists of lists are JSON.
-        depth = 0
-        while is_list(kind):
-            kind, depth = kind.value_type, depth + 1
-        item = "string" if _is_text(kind) else str(kind)
-        return f"lists {depth} {item}" if depth and _JSON_ITEMS.fullmatch(item) else "", plain
+        if not is_list(kind):
+            return _scalar_words(kind), plain
+        if is_list(kind.value_type):
+            # SQL's arrays are rectangular, so lists of lists are JSON.
+            return _nested_list_words(kind), plain
+        return f"array {kind.list_size}" if pa.types.is_fixed_size_list(kind) else "", f"{self._type(part.items())}[]"
 
     def _define(self, what: str, words: str, definition: str) -> str:
         digest = hashlib.sha256(f"{self._owner} {definition}".encode()).hexdigest()
@@ -140,6 +130,28 @@ class KeptTypes:
         if (statement := f"CREATE {what} {written} AS {definition}") not in self.statements:
             self.statements.append(statement)
         return written
+
+
+def _scalar_words(kind: pa.DataType) -> str:
+    """Return the words for an Arrow type that is no list, or none if SQL's type says all."""
+    if pa.types.is_float16(kind):
+        return str(kind)
+    if pa.types.is_timestamp(kind) and (kind.unit != "us" or kind.tz not in (None, "UTC")):
+        return f"timestamp {kind.unit} {kind.tz or ''}"
+    if pa.types.is_duration(kind) and kind.unit != "us":
+        return f"duration {kind.unit}"
+    if pa.types.is_dictionary(kind):
+        return "ordered" if kind.ordered else "category"
+    return ""
+
+
+def _nested_list_words(kind: pa.DataType) -> str:
+    """Return the words for lists of lists, or none if JSON does not keep their items."""
+    depth = 0
+    while is_list(kind):
+        kind, depth = kind.value_type, depth + 1
+    item = "string" if _is_text(kind) else str(kind)
+    return f"lists {depth} {item}" if _JSON_ITEMS.fullmatch(item) else ""
 
 
 def _is_text(kind: pa.DataType) -> bool:

@@ -69,29 +69,40 @@ def to_pandas(table: pa.Table, columns: Sequence[Column], *, exact: bool = False
 
 def _column(pandas: ModuleType, values: pa.ChunkedArray, column: Column, always_nullable: bool) -> Any:
     """Convert a column that needs another type than pyarrow chooses.  Returns None for other columns."""
-    kind, kept = values.type, kept_of(column.exposed_type) or Kept()
+    kept = kept_of(column.exposed_type) or Kept()
     if kept.dtype == "pyarrow":
         return pandas.arrays.ArrowExtensionArray(values)
     if kept.dtype == "object":
         objects = values.to_pylist()
         return pandas.Series([text and json.loads(text) for text in objects] if column.type.is_json else objects, dtype=object)
-    if pa.types.is_dictionary(kind):
-        if column.type.labels is not None:
-            # An empty result has all categories too.
-            return values.to_pandas().cat.set_categories([label for _, label in column.type.labels.values])
-        categories = values.to_pandas().cat
-        return categories.reorder_categories(categories.categories.sort_values())
+    if pa.types.is_dictionary(values.type):
+        return _categorical(values, column.type)
     if column.type.kind is Kind.UUID:
         return pandas.Series(values.to_pylist(), dtype=object)
     if column.type.element is not None and column.type.element.kind is Kind.UUID and not kept.words:
         return uuid_objects(pandas, values)
+    return _plain_column(pandas, values, column.type, kept, always_nullable)
+
+
+def _categorical(values: pa.ChunkedArray, sql_type: SqlType) -> Any:
+    """Convert a dictionary.  The categories are the labels of an enum, or else the sorted values."""
+    categories = values.to_pandas().cat
+    if sql_type.labels is not None:
+        # An empty result has all categories too.
+        return categories.set_categories([label for _, label in sql_type.labels.values])
+    return categories.reorder_categories(categories.categories.sort_values())
+
+
+def _plain_column(pandas: ModuleType, values: pa.ChunkedArray, sql_type: SqlType, kept: Kept, always_nullable: bool) -> Any:
+    """Convert a column to a nullable type of pandas, or take it without a copy.  Returns None if neither applies."""
+    kind = values.type
     if always_nullable and pa.types.is_integer(kind) and not values.null_count:
         # pandas' own conversion copies the values twice.
         return pandas.arrays.IntegerArray(_writable(values), np.zeros(len(values), bool))
     lacks_null = (pa.types.is_integer(kind) or pa.types.is_boolean(kind)) and (always_nullable or values.null_count)
     if (lacks_null or kept.dtype == "nullable") and str(kind) in _NULLABLE:
         return pandas.api.types.pandas_dtype(_NULLABLE[str(kind)]).__from_arrow__(values)
-    is_own = always_nullable or column.type.kind in (Kind.DECIMAL, Kind.DATE)
+    is_own = always_nullable or sql_type.kind in (Kind.DECIMAL, Kind.DATE)
     if is_own and kind in _COMPUTED and values.num_chunks == 1 and not values.null_count:
         # The conversion or the caller has made this memory, so the frame may change it.
         return _writable(values)

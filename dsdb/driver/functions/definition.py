@@ -94,6 +94,13 @@ def _read(hint: Any) -> Hint | None:
     if origin is list:
         item = _read(parts[0]) if parts else None
         return Hint(f"{item.sql}[]") if item is not None and item.sql in _PLAIN.values() and not item.is_array else None
+    if (array := _array_hint(origin, parts)) is not None:
+        return array
+    return _VALUES.get(origin) if isinstance(origin, type) else None
+
+
+def _array_hint(origin: Any, parts: Sequence[Any]) -> Hint | None:
+    """Read a hint that names an array of pyarrow, pandas or NumPy, without importing these.  Returns None for other hints."""
     library, name = getattr(origin, "__module__", "").partition(".")[0], getattr(origin, "__name__", "")
     if library == "pyarrow" and name.endswith("Array"):
         return Hint(_ARROW_ARRAYS.get(name, ""), is_array=True, takes_null=True)
@@ -103,7 +110,7 @@ def _read(hint: Any) -> Hint | None:
     if library == "numpy" and name in ("ndarray", "NDArray"):
         item = (typing.get_args(parts[-1]) or parts[-1:])[0] if parts else None
         return Hint(_NUMPY_ITEMS.get(getattr(item, "__name__", "").rstrip("_"), ""), "{}.to_numpy(zero_copy_only=False)", is_array=True)
-    return _VALUES.get(origin) if isinstance(origin, type) else None
+    return None
 
 
 def create_function_text(function: Callable[..., Any], name: str | None, *, replace: bool, side_effects: bool) -> str:
