@@ -107,24 +107,32 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
     database_id = database.database_id
     tables = {each.table_id: _saved(each) for each in catalog.relations(database_id) if isinstance(each, TableDescriptor)}
     sequences = [each for each in catalog.sequences(database_id) if not _is_of_unfinished_column(each, tables, catalog)]
-    # A label that is being added is in no row yet.
-    types = [_replace(each, values=tuple([pair for pair in each.values if pair[0] != each.adding]), adding=None) for each in database.types]
     stored = [number for number, table in tables.items() if not table.is_view and (only is None or number in only)]
-    # DROP SCHEMA leaves its default privileges behind.
-    defaults = [each for each in database.default_grants if not each.schema_id or catalog.schema_by_id(each.schema_id) is not None]
-    database = _replace(database, types=tuple(types), default_grants=tuple(defaults))
+    database = _saved_database(database, catalog)
     made = Definitions(
         format=catalog.format, database=database, schemas=(), tables=(), sequences=(), roles={}, stored=tuple(sorted(stored))
     ).with_parts([*catalog.schemas(database_id), *tables.values(), *sequences, *catalog.members(database_id)])
     if only is not None:
         needed = needed_by(made, only)
         made = made.with_parts([part for number, part in made.parts.items() if number in needed])
-    roles = [catalog.role_by_id(number) for number in sorted(set(ids_in(made, ROLE_FIELDS)))]
-    if any(each.name is TypeName.REGROLE for table in made.tables for column in table.columns for each in types_within(column.type)):
+    return _replace(made, roles=_role_names(made, catalog), tablespaces=tuple(users_tablespaces(catalog)))
+
+
+def _saved_database(database: DatabaseDescriptor, catalog: Catalog) -> DatabaseDescriptor:
+    # A label that is being added is in no row yet.
+    types = [_replace(each, values=tuple([pair for pair in each.values if pair[0] != each.adding]), adding=None) for each in database.types]
+    # DROP SCHEMA leaves its default privileges behind.
+    defaults = [each for each in database.default_grants if not each.schema_id or catalog.schema_by_id(each.schema_id) is not None]
+    return _replace(database, types=tuple(types), default_grants=tuple(defaults))
+
+
+def _role_names(definitions: Definitions, catalog: Catalog) -> dict[int, str]:
+    """Return the names of the roles that definitions refer to, by id.  A column of type regrole may refer to any role."""
+    roles = [catalog.role_by_id(number) for number in sorted(set(ids_in(definitions, ROLE_FIELDS)))]
+    columns = (column for table in definitions.tables for column in table.columns)
+    if any(each.name is TypeName.REGROLE for column in columns for each in types_within(column.type)):
         roles += catalog.roles()
-    return _replace(
-        made, roles={role.role_id: role.name for role in roles if role is not None}, tablespaces=tuple(users_tablespaces(catalog))
-    )
+    return {role.role_id: role.name for role in roles if role is not None}
 
 
 def check_owned(objects: Iterable[Owned], past: Catalog, present: Catalog, user: str) -> None:

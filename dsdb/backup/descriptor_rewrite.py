@@ -115,15 +115,13 @@ class DescriptorRewrite:
     async def edit(self, editor: CatalogEditor) -> None:
         """Add all new descriptors to an editor.  Raises SqlErrors."""
         self._check_locale()
-        definitions = self._definitions if self._only is None else self._without_outer_keys(self._only)
-        needed = None if self._only is None else needed_by(definitions, self._only)
-        wanted = [part for number, part in definitions.parts.items() if needed is None or number in needed]
+        wanted, wanted_types = self._wanted()
         # These come last, because the types of their arguments decide whether the target has them.
         parts = await self._numbered([part for part in wanted if not isinstance(part, _OVERLOADED)], editor)
-        types = await self._new_types([each for each in definitions.database.types if needed is None or each.type_id in needed], editor)
+        types = await self._new_types(wanted_types, editor)
         parts += await self._numbered([part for part in wanted if isinstance(part, _OVERLOADED)], editor)
         self._check_public(parts, types)
-        database = definitions.database if self._only is None else None
+        database = self._definitions.database if self._only is None else None
         self._find_tablespaces((*parts, database))
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
         made: list[Part] = []
@@ -144,6 +142,15 @@ class DescriptorRewrite:
         draft = editor.catalog.changed(editor.changes)
         self._check_types(made, draft)
         self._check_existing(wanted, new_ids, draft)
+
+    def _wanted(self) -> tuple[list[Part], list[EnumLabels]]:
+        """Return the objects and the enums to restore: all of them, or those that the named tables need."""
+        if self._only is None:
+            return list(self._definitions.parts.values()), list(self._definitions.database.types)
+        definitions = self._without_outer_keys(self._only)
+        needed = needed_by(definitions, self._only)
+        parts = [part for number, part in definitions.parts.items() if number in needed]
+        return parts, [each for each in definitions.database.types if each.type_id in needed]
 
     def _check_locale(self) -> None:
         """Refuse single tables of a database with another locale, on which their keys, checks and generated values depend."""
@@ -212,17 +219,9 @@ class DescriptorRewrite:
         left: list[str] = []
         for part in self._definitions.parts.values():
             if isinstance(part, TableDescriptor) and part.table_id in only:
-                if part.partition_of is not None and part.partition_of.parent_id not in only:
-                    self.notices.append(warning(f"{self._path(part)} is restored as a table of its own, without its parent"))
-                    part = detached(part, self._old.ancestors(part.table_id)[0])
-                if any(each not in only for each in part.inherits_from):
-                    self.notices.append(warning(f"{self._path(part)} no longer inherits from the tables that are not restored"))
-                    part = with_parents(part, [each for each in parents_of(part, self._old) if each.table_id in only])
-                for rule in [each for each in part.rules if each.target is not None and each.target.table_id not in only]:
-                    self.notices.append(warning(f"rule {rule.name} of {self._path(part)} was left out, because its target is not restored"))
-                    part = _replace(part, rules=tuple([each for each in part.rules if each is not rule]))
-                left += [f"{key.name} of {self._path(part)}" for key in part.foreign_keys if key.parent_id not in only]
-                parts.append(_replace(part, foreign_keys=tuple([key for key in part.foreign_keys if key.parent_id in only])))
+                table = self._without_outer_rules(self._without_outer_parents(part, only), only)
+                left += [f"{key.name} of {self._path(table)}" for key in table.foreign_keys if key.parent_id not in only]
+                parts.append(_replace(table, foreign_keys=tuple([key for key in table.foreign_keys if key.parent_id in only])))
             elif isinstance(part, SequenceDescriptor) and part.owner_table_id not in only:
                 parts.append(_replace(part, owner_table_id=None, owner_column_id=None, cache=part.asked_cache))
             else:
@@ -230,6 +229,23 @@ class DescriptorRewrite:
         if left:
             self.notices.append(warning(f"foreign keys to tables that are not restored were left out: {', '.join(left)}"))
         return self._definitions.with_parts(parts)
+
+    def _without_outer_parents(self, table: TableDescriptor, only: Collection[int]) -> TableDescriptor:
+        """Detach a partition or child from the parents that are not restored."""
+        if table.partition_of is not None and table.partition_of.parent_id not in only:
+            self.notices.append(warning(f"{self._path(table)} is restored as a table of its own, without its parent"))
+            table = detached(table, self._old.ancestors(table.table_id)[0])
+        if any(each not in only for each in table.inherits_from):
+            self.notices.append(warning(f"{self._path(table)} no longer inherits from the tables that are not restored"))
+            table = with_parents(table, [each for each in parents_of(table, self._old) if each.table_id in only])
+        return table
+
+    def _without_outer_rules(self, table: TableDescriptor, only: Collection[int]) -> TableDescriptor:
+        """Leave out the rules whose targets are not restored."""
+        for rule in [each for each in table.rules if each.target is not None and each.target.table_id not in only]:
+            self.notices.append(warning(f"rule {rule.name} of {self._path(table)} was left out, because its target is not restored"))
+            table = _replace(table, rules=tuple([each for each in table.rules if each is not rule]))
+        return table
 
     # ---- Ids ----
 

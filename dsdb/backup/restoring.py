@@ -198,22 +198,8 @@ class Restore:
             old = OldBackup(saved, self._execution, None if is_whole else [by_path[_found(path, by_path)] for path in named or by_path])
             definitions, next_values, rows = await old.translated(rows, None if is_whole else self.database)
             self.notices += old.notices
-        catalog = definitions.catalog()
-        stored = {(schema_name(catalog, each), each.name): each for each in definitions.tables if each.table_id in definitions.stored}
-        tables = [stored[_found(path, stored)] for path in dict.fromkeys(named or stored)]
-        if named:
-            tables = list({each.table_id: each for table in tables for each in catalog.family(table.table_id)}.values())
-        kept: dict[int, Rows] = {}
-        for table in tables:
-            found = rows.get(table.table_id)
-            if found is not None and not found.copy.saved.lost:
-                kept[table.table_id] = found
-            elif not table.is_materialized:
-                raise InvalidParameterError(
-                    f'the backup lacks the rows that "{table.name}" had at {saved.time}: {found.copy.saved.lost if found else "no files"}',
-                    hint="Choose another moment, such as one that SHOW BACKUP lists, or other tables.",
-                )
-        ids = [table.table_id for table in tables]
+        tables = _named_tables(definitions, named)
+        kept, ids = _complete_rows(tables, rows, saved), [table.table_id for table in tables]
         return Contents(definitions=definitions, next_values=next_values, rows=kept, tables=ids, is_whole=is_whole)
 
     # ---- A whole database ----
@@ -495,6 +481,31 @@ def _found(path: tuple[str, str], known: Collection[tuple[str, str]]) -> tuple[s
     if path not in known:
         raise UndefinedTableError(f'there is no table "{".".join(path)}" in the backup', hint="SHOW BACKUP lists them.")
     return path
+
+
+def _named_tables(definitions: Definitions, named: Sequence[tuple[str, str]]) -> list[TableDescriptor]:
+    """Return the tables with some schemas and names, and their descendants; without names, all tables.  Raises UndefinedTableError."""
+    catalog = definitions.catalog()
+    stored = {(schema_name(catalog, each), each.name): each for each in definitions.tables if each.table_id in definitions.stored}
+    tables = [stored[_found(path, stored)] for path in dict.fromkeys(named or stored)]
+    if not named:
+        return tables
+    return list({each.table_id: each for table in tables for each in catalog.family(table.table_id)}.values())
+
+
+def _complete_rows(tables: Sequence[TableDescriptor], rows: Mapping[int, Rows], saved: Manifest) -> dict[int, Rows]:
+    """Return the rows of tables, by id.  Only a materialized view may lack them.  Raises InvalidParameterError."""
+    kept: dict[int, Rows] = {}
+    for table in tables:
+        found = rows.get(table.table_id)
+        if found is not None and not found.copy.saved.lost:
+            kept[table.table_id] = found
+        elif not table.is_materialized:
+            raise InvalidParameterError(
+                f'the backup lacks the rows that "{table.name}" had at {saved.time}: {found.copy.saved.lost if found else "no files"}',
+                hint="Choose another moment, such as one that SHOW BACKUP lists, or other tables.",
+            )
+    return kept
 
 
 def is_empty(database: DatabaseDescriptor, catalog: Catalog) -> bool:
