@@ -238,8 +238,17 @@ def in_safe_order(updates: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEnt
         # Entries do not tell which rows conflict under EXCLUDE.
         yield from [*[(old, None) for old, _ in updates], *[(None, new) for _, new in updates]]
         return
+    yield from _in_topological_order(updates, _waits_for(updates, indexes))
+
+
+def _waits_for(updates: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEntries]) -> dict[int, set[int]]:
+    """Return for each update, by its number, the others whose old entries it takes."""
     holders = {key: number for number, (old, _) in enumerate(updates) for key in _keys(old, indexes)}
-    waits_for = {number: {holders.get(key, number) for key in _keys(new, indexes)} - {number} for number, (_, new) in enumerate(updates)}
+    return {number: {holders.get(key, number) for key in _keys(new, indexes)} - {number} for number, (_, new) in enumerate(updates)}
+
+
+def _in_topological_order(updates: Sequence[tuple[Row, Row]], waits_for: dict[int, set[int]]) -> Iterator[Step]:
+    """Yield the updates that wait for no other.  If all wait, delete one row now and insert it last.  Empties `waits_for`."""
     takers: dict[int, list[int]] = {}
     for number, others in waits_for.items():
         for other in sorted(others):
@@ -257,7 +266,8 @@ def in_safe_order(updates: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEnt
         del waits_for[number]
         for taker in [each for each in takers.get(number, ()) if each in waits_for]:
             waits_for[taker].remove(number)
-            ready += [] if waits_for[taker] else [taker]
+            if not waits_for[taker]:
+                ready.append(taker)
     yield from ((None, new) for new in split)
 
 
