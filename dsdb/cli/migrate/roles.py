@@ -108,44 +108,11 @@ class Roles:
             self._migration.save(known_roles=known)
 
     def _compared(self, here: Facts, there: Facts) -> RoleDifferences:
-        known = self._migration.state.known_roles
-        marks, user = frozenset(known or ()), self._follower.parameters["user"]
-        differing = [(fact, ours, theirs) for fact, ours, theirs in _pairs(here, there) if _value(ours) != _value(theirs)]
-        gives, takes, drops = list[Change](), list[Change](), list[Change]()
-        found = RoleDifferences([], [], [], here.has_passwords and there.has_passwords)
-        present, dropped = set(here.roles & there.roles), set[str]()
-        for fact, ours, theirs in differing:
-            is_known = self._is_own(fact, ours, theirs) if known is None else _mark(self._leader, fact, ours) in marks
-            is_protected = fact.kind is not Kind.RIGHT and fact.roles[:1] == (user,)
-            change = Change(fact, fact.give if ours else fact.take)
-            if fact.kind is Kind.ROLE:
-                if is_known or is_protected or self._migration.is_skipped(change.statement):
-                    continue
-                if ours or _shared(fact.roles[0]) in marks:
-                    (gives if ours else drops).append(change)
-                    (present if ours else dropped).add(fact.roles[0])
-                elif known is None:
-                    found.kept.append(fact.subject)  # the leader may have dropped it
-            elif not all(name in present or (fact.kind is Kind.RIGHT and name in dropped) for name in fact.roles):
-                continue
-            elif is_known or is_protected or not change.statement or self._migration.is_skipped(change.statement):
-                if not change.statement and not is_known and theirs and _mark(self._follower, fact, theirs) in marks:
-                    found.withdrawn.append(fact.subject)
-                elif fact.kind in (Kind.ATTRIBUTE, Kind.PASSWORD, Kind.MEMBERSHIP):
-                    found.kept.append(fact.subject)
-            else:
-                if ours and theirs and fact.kind is Kind.MEMBERSHIP:
-                    takes.append(Change(fact, fact.take))  # GRANT only adds options
-                (gives if ours else takes).append(change)
-        found.changes.extend([*reversed(takes), *gives, *drops])
-        return found
-
-    def _is_own(self, fact: Fact, ours: Fact | None, theirs: Fact | None) -> bool:
-        """Tell whether a difference stays in a migration that remembers none, because an earlier version has begun it."""
-        of_dsdb, of_postgres = (ours, theirs) if self._leader.is_dsdb else (theirs, ours)
-        if fact.kind is Kind.PASSWORD:
-            return of_postgres is not None and not of_postgres.give
-        return of_postgres is None and of_dsdb is not None and (fact.kind is Kind.SETTING or fact.roles[:1] == ("root",))
+        comparison = _Comparison(self._migration, self._leader, self._follower, here.roles & there.roles)
+        for fact, ours, theirs in _pairs(here, there):
+            if _value(ours) != _value(theirs):
+                comparison.add(fact, ours, theirs)
+        return comparison.differences(has_passwords=here.has_passwords and there.has_passwords)
 
     def _apply(self, found: RoleDifferences, *, is_trial: bool) -> None:
         follower = self._follower
@@ -177,6 +144,80 @@ class Roles:
             if change.statement.startswith("DROP ROLE") and not self._follower.is_dsdb and self._follower.rows(others):
                 hint = f"Run {change.statement} in PostgreSQL, {_SKIP}."
                 raise RolesRefusedError(change.fact.subject, "dsdb has dropped it, but PostgreSQL has other databases", hint=hint)
+
+
+class _Comparison:
+    """Decides for each fact that differs whether the follower gets it, loses it, or stays as it is."""
+
+    def __init__(self, migration: Migration, leader: Server, follower: Server, shared_roles: Collection[str]) -> None:
+        self._migration, self._leader, self._follower = migration, leader, follower
+        self._remembers = migration.state.known_roles is not None
+        self._marks = frozenset(migration.state.known_roles or ())
+        """What `Roles.remember` has saved."""
+        self._user = follower.parameters["user"]
+        self._present = set(shared_roles)
+        """The roles that both servers will have."""
+        self._dropped: set[str] = set()
+        """The roles that the follower will lose."""
+        self._gives, self._takes, self._drops = list[Change](), list[Change](), list[Change]()
+        self._kept, self._withdrawn = list[str](), list[str]()
+
+    def add(self, fact: Fact, ours: Fact | None, theirs: Fact | None) -> None:
+        """Decide about a fact, as the leader and the follower have it.  Roles must come before the facts that need them."""
+        is_known = _mark(self._leader, fact, ours) in self._marks if self._remembers else self._is_own(fact, ours, theirs)
+        is_protected = fact.kind is not Kind.RIGHT and fact.roles[:1] == (self._user,)
+        change = Change(fact, fact.give if ours else fact.take)
+        if fact.kind is Kind.ROLE:
+            if not (is_known or is_protected or self._migration.is_skipped(change.statement)):
+                self._carry_role(change, is_on_leader=ours is not None)
+        elif self._has_roles_for(fact):
+            if is_known or is_protected or not change.statement or self._migration.is_skipped(change.statement):
+                self._leave(change, theirs, is_known=is_known)
+            else:
+                self._carry(change, ours, theirs)
+
+    def differences(self, *, has_passwords: bool) -> RoleDifferences:
+        """Return the result, with the changes in an order in which they can run."""
+        return RoleDifferences([*reversed(self._takes), *self._gives, *self._drops], self._kept, self._withdrawn, has_passwords)
+
+    def _is_own(self, fact: Fact, ours: Fact | None, theirs: Fact | None) -> bool:
+        """Tell whether a difference stays in a migration that remembers none, because an earlier version has begun it."""
+        of_dsdb, of_postgres = (ours, theirs) if self._leader.is_dsdb else (theirs, ours)
+        if fact.kind is Kind.PASSWORD:
+            return of_postgres is not None and not of_postgres.give
+        return of_postgres is None and of_dsdb is not None and (fact.kind is Kind.SETTING or fact.roles[:1] == ("root",))
+
+    def _carry_role(self, change: Change, *, is_on_leader: bool) -> None:
+        """Create a role of the leader, or drop one that both servers once had."""
+        name = change.fact.roles[0]
+        if is_on_leader:
+            self._gives.append(change)
+            self._present.add(name)
+        elif _shared(name) in self._marks:
+            self._drops.append(change)
+            self._dropped.add(name)
+        elif not self._remembers:
+            self._kept.append(change.fact.subject)  # the leader may have dropped it
+
+    def _has_roles_for(self, fact: Fact) -> bool:
+        """Tell whether both servers will have the roles of a fact.  A role must lose its privileges before it is dropped."""
+        return all(name in self._present or (fact.kind is Kind.RIGHT and name in self._dropped) for name in fact.roles)
+
+    def _leave(self, change: Change, theirs: Fact | None, *, is_known: bool) -> None:
+        """Leave a difference as it is, and report it if it matters for a log-in."""
+        fact = change.fact
+        if not change.statement and not is_known and theirs and _mark(self._follower, fact, theirs) in self._marks:
+            self._withdrawn.append(fact.subject)
+        elif fact.kind in (Kind.ATTRIBUTE, Kind.PASSWORD, Kind.MEMBERSHIP):
+            self._kept.append(fact.subject)
+
+    def _carry(self, change: Change, ours: Fact | None, theirs: Fact | None) -> None:
+        if ours is None:
+            self._takes.append(change)
+            return
+        if theirs is not None and change.fact.kind is Kind.MEMBERSHIP:
+            self._takes.append(Change(change.fact, change.fact.take))  # GRANT only adds options
+        self._gives.append(change)
 
 
 def _pairs(here: Facts, there: Facts) -> Iterator[tuple[Fact, Fact | None, Fact | None]]:
