@@ -125,7 +125,7 @@ class VirtualCluster:
             self._magnification = self._magnification or PAUSE_S * len(used) / sum(used)
             self._added_s.update({store_id: self._magnification * used_s for store_id, used_s in enumerate(used, 1)})
             self.sleep(PAUSE_S)
-        return any((balancer := host.node.parts.coordinator._balancer) and balancer._settled for host in self._hosts.values())
+        return any((balancer := host.node.parts.coordinator._balancer) and balancer.is_settled for host in self._hosts.values())
 
     def _is_moving(self) -> bool:
         return any((view := host.node.parts.coordinator.view) and (view.targets or view.is_being_cut) for host in self._hosts.values())

@@ -5,6 +5,8 @@
                                    └─ no plan gains enough ─┬▶ settled, until the shares of the nodes change
                                                             └▶ the plans added hops and brought nothing ─▶ taken back
 
+`State` says whether the load is measured for a plan or has settled, and `_TRANSITIONS` what changes that.
+
 Invariants:
 - One plan is carried out at a time, and the next one rests on measurements from after its last move.
 - Each plan in a row needs a longer measurement and a larger gain.  So a steady load soon causes no moves.
@@ -13,6 +15,7 @@ Invariants:
 - Nothing is stored.  If the coordinator changes within a plan, the next one completes the cuts, and groups follow their heads.
 """
 
+import enum
 import logging
 import math
 from collections import Counter, defaultdict
@@ -108,6 +111,42 @@ HOT_PART = 0.7
 EVEN, TRIED = "its node is hardly busier than the others", "spreading was tried, and brought nothing"
 
 
+class State(enum.Enum):
+    """What the balancer knows about the load.  Reviews run in every state, and plans in MEASURING and SETTLED."""
+
+    IDLE = enum.auto()
+    """No node is busy, or only one store takes load."""
+    MEASURING = enum.auto()
+    """A node is busy.  Measurements, plans and their moves follow each other."""
+    SETTLED = enum.auto()
+    """A node is busy, and a full measurement has led to no plan.  The next one must gain SHIFT, and waits for SETTLED_S."""
+    PAUSED = enum.auto()
+    """A settled load has ended.  If it comes back with the same shares, it is not planned anew."""
+
+
+class _Event(enum.Enum):
+    """What can change the `State`."""
+
+    BUSY = enum.auto()
+    QUIET = enum.auto()
+    """No node has been busy for PAUSE_S, or only one store takes load."""
+    NO_PLAN = enum.auto()
+    CHANGE = enum.auto()
+    """The stores or their shares have changed, or groups begin to move."""
+
+
+_TRANSITIONS = {
+    (State.IDLE, _Event.BUSY): State.MEASURING,
+    (State.MEASURING, _Event.QUIET): State.IDLE,
+    (State.MEASURING, _Event.NO_PLAN): State.SETTLED,
+    (State.SETTLED, _Event.CHANGE): State.MEASURING,
+    (State.SETTLED, _Event.QUIET): State.PAUSED,
+    (State.PAUSED, _Event.BUSY): State.SETTLED,
+    (State.PAUSED, _Event.CHANGE): State.IDLE,
+}
+"""Any other event leaves the state as it is."""
+
+
 class _Trial(msgspec.Struct, kw_only=True):
     """The state before some plans that have yet to pay."""
 
@@ -165,8 +204,7 @@ class LoadBalancer:
         self._events = events
         self.limits = SplitLimits({})
         """Set by the coordinator in each round."""
-        self.is_busy = False
-        """Some node has enough load for a plan."""
+        self.state = State.IDLE
         self._is_working = False
         """A review or a plan is running."""
         self._layout: Layout | None = None
@@ -188,8 +226,9 @@ class LoadBalancer:
         """Plans since the load last settled."""
         self._measure_s = MEASURE_S
         """Length of the measurement that the next plan needs."""
-        self._settled: tuple[float, dict[StoreId, float]] | None = None
-        """When the load settled, and the shares of the stores then."""
+        self._settled_at = -math.inf
+        self._settled_shares: dict[StoreId, float] = {}
+        """When the load last settled, and the shares of the stores then."""
         self._stores: list[tuple[StoreId, bool, bool]] = []
         """The stores that take load, and how far each has proved itself."""
         self._patience = Patience()
@@ -228,6 +267,29 @@ class LoadBalancer:
     def next_work(self, moving: Collection[RangeId]) -> Callable[[], Awaitable[None]] | None:
         """Take note of the last reports.  Return work to run in the background, if some is due.  moving: ranges with moves under way."""
         view, now = self._view, self._clock.now()
+        self._note_stores(now)
+        is_calm = self.is_settled and not self._patience.is_waiting and not self._has_affinity
+        if len(self._stores) < 2:
+            self._collector.samples_per_s = 0.0
+        else:
+            self._collector.samples_per_s = SETTLED_SAMPLES_PER_S if is_calm else SAMPLES_PER_S
+        if self._is_working or len(view.stores) < 2:
+            return None
+
+        was_busy = self.is_busy
+        self._note_moves(moving, now)
+        self._note_load(now)
+        if view.targets or self._moved_at == now or (self.is_busy and not was_busy):
+            self._restart_measurement()
+        elif self.is_busy and now >= self._retry_at and self._is_plan_due():
+            return self._begin(self._plan)
+        elif now - self._reviewed_at >= (SETTLED_REVIEW_S if is_calm and self._reviews > 1 else REVIEW_S):
+            return self._begin(self._review)
+        return None
+
+    def _note_stores(self, now: float) -> None:
+        """Measure anew if the stores that take load have changed, or one of them has proved itself."""
+        view = self._view
         stores = [
             (store_id, store.is_reliable, store.is_newcomer) for store_id, store in sorted(view.stores.items()) if store.takes_replicas
         ]
@@ -239,32 +301,43 @@ class LoadBalancer:
                 self._trial, self._hops_bar = None, _Bar()
             self._stores = stores
             self._unsettle()
-        is_calm = self._settled is not None and not self._patience.is_waiting and not self._has_affinity
-        self._collector.samples_per_s = 0.0 if len(stores) < 2 else SETTLED_SAMPLES_PER_S if is_calm else SAMPLES_PER_S
-        if self._is_working or len(view.stores) < 2:
-            return None
+
+    def _note_moves(self, moving: Collection[RangeId], now: float) -> None:
+        """Note that ranges move towards their targets, or give the targets up after STALLED_S."""
         if not self._used.isdisjoint(moving):
             self._moved_at = now
         elif now - self._moved_at > STALLED_S:
-            view.targets.clear()
+            self._view.targets.clear()
+
+    def _note_load(self, now: float) -> None:
+        """Note whether a node is busy.  The moves of a plan keep a busy cluster so, even if they slow its clients down."""
         recent = self.loads(2.0).values()
-        if (view.targets and self.is_busy) or (any(load.busy >= self._busy_least for load in recent) and not is_one_session(recent)):
+        is_moving = self._view.targets and self.is_busy
+        if is_moving or (any(load.busy >= self._busy_least for load in recent) and not is_one_session(recent)):
             self._busy_at = now
-        was_busy, self.is_busy = self.is_busy, len(stores) > 1 and now - self._busy_at < PAUSE_S
-        if not self.is_busy:
+        if len(self._stores) > 1 and now - self._busy_at < PAUSE_S:
+            self._on(_Event.BUSY)
+        else:
+            self._on(_Event.QUIET)
             self._trial = self._shed = None
-        if view.targets or self._moved_at == now or (self.is_busy and not was_busy):
-            self._restart_measurement()
-        elif self.is_busy and now >= self._retry_at and self._is_plan_due():
-            return self._begin(self._plan)
-        elif now - self._reviewed_at >= (SETTLED_REVIEW_S if is_calm and self._reviews > 1 else REVIEW_S):
-            return self._begin(self._review)
-        return None
+
+    def _on(self, event: _Event) -> None:
+        self.state = _TRANSITIONS.get((self.state, event), self.state)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether some node has enough load for a plan."""
+        return self.state in (State.MEASURING, State.SETTLED)
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the last full measurement has led to no plan, and nothing has changed since."""
+        return self.state in (State.SETTLED, State.PAUSED)
 
     @property
     def is_measuring(self) -> bool:
         """Whether a plan waits for reports."""
-        return self.is_busy and self._settled is None
+        return self.state is State.MEASURING
 
     @property
     def _busy_least(self) -> float:
@@ -288,8 +361,13 @@ class LoadBalancer:
             if self._shed is not None:
                 history.forget_samples()
 
+    def _settle(self, shares: dict[StoreId, float]) -> None:
+        self._on(_Event.NO_PLAN)
+        self._settled_at, self._settled_shares, self._plans = self._clock.now(), shares, 0
+
     def _unsettle(self) -> None:
-        self._settled, self._plans, self._measure_s, self._refusal = None, 0, MEASURE_S, ""
+        self._on(_Event.CHANGE)
+        self._plans, self._measure_s, self._refusal = 0, MEASURE_S, ""
 
     def _is_plan_due(self) -> bool:
         loads = self.loads(max(self._measure_s, SETTLE_S))
@@ -300,15 +378,14 @@ class LoadBalancer:
         recent = self.loads(self._measure_s).values()
         if max(load.busy for load in recent) < self._busy_least / 2 or is_one_session(recent):
             return False
-        if self._settled is None:
+        if not self.is_settled:
             return True
-        settled_at, shares = self._settled
-        if any(abs(share - shares.get(store_id, 0.0)) > SHIFT for store_id, share in _shares(loads).items()):
+        if any(abs(share - self._settled_shares.get(store_id, 0.0)) > SHIFT for store_id, share in _shares(loads).items()):
             # The measurement so far mixes two loads.
             self._unsettle()
             self._restart_measurement()
             return False
-        return self._clock.now() - settled_at >= SETTLED_S
+        return self._clock.now() - self._settled_at >= SETTLED_S
 
     # ---- For administrators ----
 
@@ -361,9 +438,7 @@ class LoadBalancer:
         view, now = self._view, self._clock.now()
         self._reviewed_at = now
         self._reviews += 1
-        has_regions = len(set(map(named_region, view.stores.values()))) > 1
-        keys = CLOSE_REVIEW_KEYS if self._has_affinity or self._patience.is_waiting else REGION_REVIEW_KEYS if has_regions else REVIEW_KEYS
-        txns = self._transactions(FRESH_S, max(keys // len(view.stores), 300))
+        txns = self._transactions(FRESH_S, max(self._review_keys() // len(view.stores), 300))
         if (layout := await self.regroup(is_forced=bool(txns) and now >= self._grouped[1])) is None:
             return
         workload, used = await self.compute(workload_of(txns, layout)), await self.compute(find_used_indexes(txns, layout))
@@ -372,11 +447,8 @@ class LoadBalancer:
         self._cpu_percents = await self.compute(cpu_percents(workload, layout, self.loads()))
         found = await self.compute(obstacles(heavy, txns, layout, used)) if self.is_busy else {}
         self._obstacles = {range_id: why for group, why in found.items() for range_id in _ranges_of(layout, group)}
-        pinned = {range_id: until for range_id, until in view.pinned.items() if until > now}
         kept = self._used if self.is_busy else set()
-        if kept and now < self._spread_until:
-            self._spread_until = now + PINNED_S
-        view.set_pinned(pinned | dict.fromkeys(kept, now + PINNED_S))
+        self._pin(kept, now)
         self._expire_homes()
         self._has_affinity = has_affinity(txns, layout, used)
         bounds = bounds_of_groups(used, layout)
@@ -389,6 +461,20 @@ class LoadBalancer:
             await self._follow(txns, layout, used)
         else:
             self._patience.due((), now)
+
+    def _review_keys(self) -> int:
+        """Return the number of sampled keys that a review looks at."""
+        if self._has_affinity or self._patience.is_waiting:
+            return CLOSE_REVIEW_KEYS
+        has_regions = len(set(map(named_region, self._view.stores.values()))) > 1
+        return REGION_REVIEW_KEYS if has_regions else REVIEW_KEYS
+
+    def _pin(self, kept: Collection[RangeId], now: float) -> None:
+        """Keep balancing by numbers away from some ranges for PINNED_S, and drop the pins that have expired."""
+        pinned = {range_id: until for range_id, until in self._view.pinned.items() if until > now}
+        if kept and now < self._spread_until:
+            self._spread_until = now + PINNED_S
+        self._view.set_pinned(pinned | dict.fromkeys(kept, now + PINNED_S))
 
     def _expire_homes(self) -> None:
         view, now = self._view, self._clock.now()
@@ -450,9 +536,24 @@ class LoadBalancer:
             txns=txns,
             loads=_shares(loads),
             oracle=system.leaseholder,
-            margin=SHIFT if self._settled else MARGIN + MARGIN_STEP * self._plans + NOISE_S / seconds,
+            margin=SHIFT if self.is_settled else MARGIN + MARGIN_STEP * self._plans + NOISE_S / seconds,
             cores=shared_cores(loads),
         )
+        spread = await self._find_plan(situation, present, seconds)
+        if spread is not None:
+            self._on(_Event.CHANGE)
+            self._plans += 1
+            self._measure_s = max(min(MEASURE_S * (1 + self._plans / 2), SETTLE_S), least_s)
+            self._begin_trial(spread, present, txns)
+            await self._carry_out(spread, situation.loads)
+        elif seconds < self._measure_s:
+            self._retry_at = self._clock.now() + self._measure_s - seconds
+        else:
+            self._settle(_shares(loads))
+            self._end_trial(present)
+
+    async def _find_plan(self, situation: SpreadInput, present: _Trial, seconds: float) -> Spread | None:
+        """Return a plan that is worth carrying out, or note in `_refusal` why there is none.  seconds: of the measurement."""
         # With even loads, a plan can only gain by bringing together what is used together.  The first plan does that.
         is_even = self._plans > 0 and all(-4 * situation.margin < share - 1 < 1.5 * situation.margin for share in situation.loads.values())
         spread = None if is_even else await self.compute(plan_spread(situation))
@@ -461,16 +562,7 @@ class LoadBalancer:
             self._refusal = TRIED
         outcome = self._refusal if spread is None or self._refusal else f"a plan should make them {_listed(spread.loads)}"
         log.info("the stores' shares of processor time in %.0f s were %s: %s", seconds, _listed(situation.loads), outcome)
-        if spread is not None and not self._refusal:
-            self._settled, self._plans = None, self._plans + 1
-            self._measure_s = max(min(MEASURE_S * (1 + self._plans / 2), SETTLE_S), least_s)
-            self._begin_trial(spread, present, txns)
-            await self._carry_out(spread, situation.loads)
-        elif seconds < self._measure_s:
-            self._retry_at = self._clock.now() + self._measure_s - seconds
-        else:
-            self._settled, self._plans = (self._clock.now(), _shares(loads)), 0
-            self._end_trial(present)
+        return None if self._refusal else spread
 
     async def _with_routes(self, txns: list[SampledTxn], layout: Layout) -> list[SampledTxn]:
         """Mark the samples of routed clients.  Return none while these have not followed the last plan, and take it back in the end."""
