@@ -226,11 +226,7 @@ def placement_warnings(placement: Placement, places: Sequence[Place]) -> list[st
     if not allowed:
         found.append(f"no node meets {constraints_text(placement.constraints)}: replicas stay where they are until there is one")
     elif hosts < placement.replicas:
-        meet = "meets" if hosts == 1 else "meet"
-        which = f"that {meet} {constraints_text(placement.constraints)}" if placement.constraints else "in the cluster"
-        rest = "; what is elsewhere stays there until there are more" if placement.constraints else ""
-        there = "there is 1" if hosts == 1 else f"there are {hosts}"
-        found.append(f"{placement.replicas} replicas are wanted, on as many nodes, or machines, and {there} {which}{rest}")
+        found.append(_too_few_hosts(placement, hosts))
     if allowed and placement.lease_preference and not any(placement.prefers(place.locality) for place in allowed):
         found.append(
             f"no node that may have replicas meets {constraints_text(placement.lease_preference)}: leases go where they would without it"
@@ -240,6 +236,15 @@ def placement_warnings(placement: Placement, places: Sequence[Place]) -> list[st
             wanted = f"{'='.join(each.tier)} should have {counted(each.replicas, 'replica')}"
             found.append(f"{wanted}, and has nodes, or machines, for {count}: the others go elsewhere until there are more")
     return found + _region_warnings(placement, allowed)
+
+
+def _too_few_hosts(placement: Placement, hosts: int) -> str:
+    """Say that a placement wants more replicas than there are machines for it."""
+    meet = "meets" if hosts == 1 else "meet"
+    which = f"that {meet} {constraints_text(placement.constraints)}" if placement.constraints else "in the cluster"
+    rest = "; what is elsewhere stays there until there are more" if placement.constraints else ""
+    there = "there is 1" if hosts == 1 else f"there are {hosts}"
+    return f"{placement.replicas} replicas are wanted, on as many nodes, or machines, and {there} {which}{rest}"
 
 
 def _region_warnings(placement: Placement, allowed: Sequence[Place]) -> list[str]:

@@ -260,20 +260,18 @@ class PlanContext:
         at_once: a store that receives so many replicas is busy; replaces_dead: a new or slow store will do if no reliable one fits;
         avoids_failing: choose only among the stores that have failed least often to get a replica.
         """
-        hosts = {store.host for store in kept}
         members = {member.store_id for member in range_view.desc.voters}
         learners = {member.store_id for member in range_view.desc.replicas} - members
+        mates = self._stores_of_group(range_view) - members
+        candidates = self._candidates(members, kept, placement, with_last_resorts=replaces_dead)
+        if avoids_failing and self.view.failed_adds:
+            candidates = self._least_failing(list(candidates))
+
         best: StoreView | None = None
         best_key = ((0, 0), False, False, 0)
         needs_reliable = len(members) >= REPLICAS and not replaces_dead
-        mates = {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)} - members
         fits: list[Misfit] = []
-
-        def is_allowed(store: StoreView) -> bool:
-            return store.store_id not in members and store.host not in hosts and placement.allows(store.locality)
-
-        candidates: Iterable[StoreView] = filter(is_allowed, self.takers + self._last_resorts if replaces_dead else self.takers)
-        for store in self._least_failing(list(candidates)) if avoids_failing and self.view.failed_adds else candidates:
+        for store in candidates:
             if store.why_slow and fits:
                 break
             store_id = store.store_id
@@ -290,8 +288,22 @@ class PlanContext:
                 best, best_key = store, key
                 if key == ((0, 0), not learners, not mates, 0):
                     break
-        is_busy = best is not None and self.receiving[best.store_id] >= at_once
-        return None if best is None or is_busy or (may_wait and min(fits) < best_key[0]) else best, bool(fits)
+        if best is None:
+            return None, bool(fits)
+        must_wait = self.receiving[best.store_id] >= at_once or (may_wait and min(fits) < best_key[0])
+        return None if must_wait else best, True
+
+    def _stores_of_group(self, range_view: RangeView) -> set[StoreId]:
+        """Return the stores that will have a replica of any range in a range's group."""
+        return {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)}
+
+    def _candidates(
+        self, members: Collection[StoreId], kept: Sequence[StoreView], placement: Placement, *, with_last_resorts: bool
+    ) -> Iterable[StoreView]:
+        """Return the stores that a placement allows for a further replica, beside the voters and the machines of the kept ones."""
+        hosts = {store.host for store in kept}
+        stores = self.takers + self._last_resorts if with_last_resorts else self.takers
+        return (store for store in stores if store.store_id not in members and store.host not in hosts and placement.allows(store.locality))
 
     def _least_failing(self, stores: Sequence[StoreView]) -> list[StoreView]:
         failures = [self.view.failed_adds.get(store.store_id, 0) for store in stores]

@@ -53,13 +53,10 @@ def refusal_of_change(
         tolerated = _live(after) - _quorum(count)
         if tolerated < max(min(_live(before) - _quorum(len(voters)), (wanted - 1) // 2), 0):
             return f"{_live(after)} of {count} replicas would be live"
-    replaces_dead = any(store.state is StoreState.DEAD for store in before if store.store_id in remove)
-    for store in add:
-        if not store.takes_replicas and not (replaces_dead and store.is_last_resort):
-            return f"store {store.store_id} takes no replicas"
-        if not store.is_reliable and len(voters) >= REPLICAS and not replaces_dead:
-            return f"store {store.store_id} has not been there for long enough"
-    if add and any(_may_stay(store, placement) for store in before if store.store_id in remove):
+    removed = [store for store in before if store.store_id in remove]
+    if (refusal := _refusal_of_new_stores(add, removed, len(voters))) is not None:
+        return refusal
+    if add and any(_may_stay(store, placement) for store in removed):
         lacking, lacked = shortfall(placement, after), shortfall(placement, before)
         if lacking > lacked:
             return "its constraints need the replica where it is"
@@ -71,6 +68,17 @@ def refusal_of_change(
 def shortfall(placement: Placement, stores: Sequence[StoreView]) -> int:
     """Count the replicas that constraints with numbers still ask for, if a range has these stores."""
     return placement.shortfall([store.locality for store in stores]) if placement.constraints else 0
+
+
+def _refusal_of_new_stores(add: Sequence[StoreView], removed: Sequence[StoreView], voter_count: int) -> str | None:
+    """Say why one of the added stores may not get a replica.  The replacement of a dead replica is less demanding."""
+    replaces_dead = any(store.state is StoreState.DEAD for store in removed)
+    for store in add:
+        if not store.takes_replicas and not (replaces_dead and store.is_last_resort):
+            return f"store {store.store_id} takes no replicas"
+        if not store.is_reliable and voter_count >= REPLICAS and not replaces_dead:
+            return f"store {store.store_id} has not been there for long enough"
+    return None
 
 
 def _refusal_of_exchange(

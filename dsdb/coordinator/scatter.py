@@ -10,6 +10,7 @@ Invariants:
 
 from collections.abc import Sequence
 
+from dsdb.coordinator.placement import Placement
 from dsdb.coordinator.plan_context import PlanContext, overlap_of
 from dsdb.coordinator.safety import DEPENDS_ON_NEWCOMERS
 from dsdb.coordinator.view import RangeView, StoreView, is_joint, voters_of
@@ -66,11 +67,7 @@ def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[Stor
             if counts[source] - counts[taker.store_id] < _GAP:
                 break
             kept = [store for store_id, store in sorted(stores.items()) if store_id != source]
-            if taker.host in {store.host for store in kept}:
-                continue
-            if placement.lease_preference and not any(placement.prefers(store.locality) for store in [*kept, taker]):
-                continue
-            if overlap_of([*kept, taker]) > overlap_of([*kept, stores[source]]):
+            if not _is_placed_as_well(placement, kept, stores[source], taker):
                 continue
             if taker.is_reliable and (refusal := context.refusal(range_view, add=(taker,), remove=(source,))):
                 if refusal == DEPENDS_ON_NEWCOMERS:
@@ -82,6 +79,15 @@ def _move_replica(context: PlanContext, range_view: RangeView, counts: dict[Stor
                 counts[taker.store_id] += 1
             return taker
     return None
+
+
+def _is_placed_as_well(placement: Placement, kept: Sequence[StoreView], source: StoreView, taker: StoreView) -> bool:
+    """Tell whether a move leaves the replicas on different machines, no closer together, and with one that may have the lease."""
+    if taker.host in {store.host for store in kept}:
+        return False
+    if placement.lease_preference and not any(placement.prefers(store.locality) for store in [*kept, taker]):
+        return False
+    return overlap_of([*kept, taker]) <= overlap_of([*kept, source])
 
 
 def _move_lease(context: PlanContext, range_view: RangeView, counts: dict[StoreId, int]) -> None:

@@ -11,6 +11,7 @@ from dsdb.coordinator.placement import REPLICAS, Locality, replication_factor
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.repair_progress import bytes_left
 from dsdb.coordinator.view import ClusterView, DiskUse, NodeState, RangeView, StoreState, StoreView, voters_of
+from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.sql.ports.placement_constraints import constraints_text
 from dsdb.sql.text.plurals import counted
@@ -154,17 +155,30 @@ def _possible_leases(view: ClusterView, store: StoreView, moves: MoveStatuses) -
 def _obstacle(view: ClusterView, range_view: RangeView, leaving: StoreView, reliable_in_s: Callable[[StoreId], float]) -> str:
     """Say why the lease or the replica of a range cannot leave a store now; empty if it can."""
     desc = range_view.desc
-    stores = [store for _, store in sorted(view.stores.items())]
     members = {voter.store_id for voter in desc.voters}
-    voters = [store for store in stores if store.store_id in members]
+    voters = [store for _, store in sorted(view.stores.items()) if store.store_id in members]
     unhealthy = [store for store in voters if store.state is not StoreState.LIVE]
     if 2 * (len(voters) - len(unhealthy)) <= len(members):
         return f"range {desc.range_id} has no quorum: {_hindrances(unhealthy, reliable_in_s)}"
     others = [store for store in voters if store is not leaving]
     if leaving.node_state is NodeState.DRAINING:
-        if not others or any(store.takes_replicas for store in others):
-            return ""
-        return f"no node can take the lease of range {desc.range_id} now: {_hindrances(others, reliable_in_s)}"
+        return _lease_obstacle(desc, others, reliable_in_s)
+    return _replica_obstacle(view, desc, leaving, others, reliable_in_s)
+
+
+def _lease_obstacle(desc: RangeDescriptor, others: Sequence[StoreView], reliable_in_s: Callable[[StoreId], float]) -> str:
+    """Say why none of the other voters of a range can take its lease; empty if one can."""
+    if not others or any(store.takes_replicas for store in others):
+        return ""
+    return f"no node can take the lease of range {desc.range_id} now: {_hindrances(others, reliable_in_s)}"
+
+
+def _replica_obstacle(
+    view: ClusterView, desc: RangeDescriptor, leaving: StoreView, others: Sequence[StoreView], reliable_in_s: Callable[[StoreId], float]
+) -> str:
+    """Say why no store can replace the replica on a leaving one; empty if one can, or none must.  others: the range's other voters."""
+    stores = [store for _, store in sorted(view.stores.items())]
+    members = {voter.store_id for voter in desc.voters}
     placement = view.placements.of(desc)
     hosts = {store.host for store in others if store.keeps_replicas and placement.allows(store.locality)}
     allowed = [store for store in stores if store.node_state in (NodeState.ACTIVE, NodeState.DRAINING) and placement.allows(store.locality)]
@@ -173,11 +187,12 @@ def _obstacle(view: ClusterView, range_view: RangeView, leaving: StoreView, reli
     free = [store for store in allowed if store.store_id not in members and store.host not in hosts]
     if not free:
         return f"no node is left to take a replica of range {desc.range_id}: add a node"
+    needs_reliable = len(members) >= REPLICAS and leaving.state is not StoreState.DEAD
     found = []
     for store in free:
         if view.is_nearly_full(store):
             found.append(f"the disk of node {store.node_id} is nearly full")
-        elif store.takes_replicas and (store.is_reliable or len(members) < REPLICAS or leaving.state is StoreState.DEAD):
+        elif store.takes_replicas and (store.is_reliable or not needs_reliable):
             return ""
         else:
             found.append(_hindrances([store], reliable_in_s))
@@ -197,6 +212,14 @@ def why_few_replicas(
         return f"the disk of node {store.node_id} is nearly full"
     if not store.is_reliable and not have:
         return _hindrances([store], reliable_in_s)
+    return _why_no_move(view, store, reliable_in_s, newcomer_for_s)
+
+
+def _why_no_move(
+    view: ClusterView, store: StoreView, reliable_in_s: Callable[[StoreId], float], newcomer_for_s: Callable[[StoreId], float]
+) -> str:
+    """Say why neither repair nor balance moves a replica to a store that could take one; empty if one of them does."""
+    have = view.totals[store.store_id].replicas
     context, delay = PlanContext(view, (), Settings()), ""
     for range_id in heapq.nsmallest(EXAMINED_MAX, view.ranges.keys() - view.replicas_on[store.store_id] - {SYSTEM_RANGE}):
         range_view = view.ranges[range_id]
@@ -313,7 +336,12 @@ def refusal_of(view: ClusterView, node_id: NodeId, state: NodeState) -> str | No
         return f"node {node_id} is the last one that accepts leases: no other node could serve its ranges"
     if state is NodeState.DRAINING and (stuck := _nobody_else_leads(view, node_id)) is not None:
         return stuck
-    if state is not NodeState.DECOMMISSIONING or (reason := _refusal_by_hosts(view, node_id)) is None:
+    return _refusal_to_decommission(view, node_id, others) if state is NodeState.DECOMMISSIONING else None
+
+
+def _refusal_to_decommission(view: ClusterView, node_id: NodeId, others: Sequence[StoreView]) -> str | None:
+    """Say why the other stores cannot take the replicas of a node, and name the dead ones among them."""
+    if (reason := _refusal_by_hosts(view, node_id)) is None:
         return None
     members = [store for store in others if store.node_state in (NodeState.ACTIVE, NodeState.DRAINING)]
     dead = ", ".join(map(str, sorted(store.node_id for store in members if store.state is StoreState.DEAD)))

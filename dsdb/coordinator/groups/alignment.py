@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 from dsdb.coordinator.balance import fits
 from dsdb.coordinator.plan_context import PlanContext
-from dsdb.coordinator.view import RangeView, Site, StoreState, is_joint, site_of, voters_of
+from dsdb.coordinator.view import RangeView, Site, StoreState, StoreView, is_joint, site_of, voters_of
 from dsdb.kv.ids import StoreId
 
 
@@ -45,26 +45,33 @@ def _is_free(context: PlanContext, range_view: RangeView) -> bool:
 
 def _approach(context: PlanContext, range_view: RangeView, site: Site, reason: str) -> None:
     """Plan one move of a range towards a site."""
-    stores, voters, holder = context.view.stores, voters_of(range_view.desc), range_view.leaseholder
+    voters, holder = voters_of(range_view.desc), range_view.leaseholder
     if site.leaseholder != holder and site.leaseholder in voters:
         _transfer(context, range_view, site.leaseholder, reason)
         return
     if range_view.desc.range_id in context.view.faulty or len(voters) != len(site.voters):
         return
+    if (exchange := _next_exchange(context, range_view, site)) is None:
+        return
+    source, target = exchange
+    if source.store_id == holder and any(_transfer(context, range_view, to, reason) for to in voters if to in site.voters):
+        return
+    if context.has_room and holder not in context.sending and target.store_id not in context.receiving:
+        context.change(range_view, reason, add=(target,), remove=(source.store_id,))
+
+
+def _next_exchange(context: PlanContext, range_view: RangeView, site: Site) -> tuple[StoreView, StoreView] | None:
+    """Choose a replica outside a site, and a store of the site to replace it.  The leaseholder leaves last, and the new one comes first."""
+    stores, voters, holder = context.view.stores, voters_of(range_view.desc), range_view.leaseholder
     missing = [store for store in context.takers if store.store_id in site.voters and store.store_id not in voters]
     surplus = [stores[store_id] for store_id in voters if store_id not in site.voters and store_id in stores]
     if site.leaseholder != holder:
         missing = [store for store in missing if store.store_id == site.leaseholder]
     for source in sorted(surplus, key=lambda store: store.store_id == holder):
         for target in missing:
-            add, remove = (target,), (source.store_id,)
-            if not fits(context, range_view, source, target) or not context.is_safe(range_view, add=add, remove=remove):
-                continue
-            if source.store_id == holder and any(_transfer(context, range_view, to, reason) for to in voters if to in site.voters):
-                return
-            if context.has_room and holder not in context.sending and target.store_id not in context.receiving:
-                context.change(range_view, reason, add=add, remove=remove)
-            return
+            if fits(context, range_view, source, target) and context.is_safe(range_view, add=(target,), remove=(source.store_id,)):
+                return source, target
+    return None
 
 
 def _transfer(context: PlanContext, range_view: RangeView, to: StoreId, reason: str) -> bool:
