@@ -330,22 +330,20 @@ class LockKeeper:
         now, row = await txn.read_timestamp(), decode_lease(found[0][1])
         if self._lease is not lease:
             return
-        if lease.expiration > MIN_TIMESTAMP if row is None else row.is_revoked:
+        if _is_lost(lease, row):
             self._lose()
             return
         own = {target: list(self._claims.get(target, ())) for target in targets}
         olds = {target: decode_queue(value) for target, (_, value) in zip(targets, found[1:])}
         news = {target: reconciled(olds[target], own[target], lease.lease_id) for target in targets}
-        changed = [target for target in targets if news[target] != olds[target]]
-        for target in changed:
-            put_queue(txn, target, news[target])
+        has_changed = _put_changed_queues(txn, targets, olds, news)
         if renews and not targets and not self._claims and not self._marked:
             # Give it up first: if the outcome is unknown, the next claim must not count on it.
             self._lease = None
             txn.delete(lease.lease_id.key)
         elif renews:
             put_lease(txn, LockLease(lease.lease_id, expiration := Timestamp(now + from_milliseconds(LEASE_MS))))
-        if changed or renews:
+        if has_changed or renews:
             await txn.commit()
         self.wake_granted(olds, news)
         if self._lease is lease and renews:
@@ -375,3 +373,18 @@ class LockKeeper:
         for node_id, targets in sorted(by_node.items()):
             if self.signals is not None:
                 self.signals.wake(node_id, targets)
+
+
+def _is_lost(lease: _Lease, row: LockLease | None) -> bool:
+    """Tell whether another node has revoked a lease, or has removed its row after it was stored."""
+    if row is None:
+        return lease.expiration > MIN_TIMESTAMP
+    return row.is_revoked
+
+
+def _put_changed_queues(txn: Transaction, targets: Sequence[Target], olds: Mapping[Target, Queue], news: Mapping[Target, Queue]) -> bool:
+    """Write the queues that differ from the stored ones.  Return whether there are any."""
+    changed = [target for target in targets if news[target] != olds[target]]
+    for target in changed:
+        put_queue(txn, target, news[target])
+    return bool(changed)

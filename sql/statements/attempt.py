@@ -36,6 +36,7 @@ from dsdb.sql.session.context.counts import undo_tentative_counts
 from dsdb.sql.session.context.epochs import begin_epoch
 from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish_error, translate_errors
+from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
 from dsdb.sql.session.state.speculation import Effect
@@ -132,16 +133,7 @@ async def run_attempt(
     if result.batches is not None or result.notices or attempt.notices:
         _prepare_for_client(result, execution, transaction is not None)
     if transaction is not None:
-        # Under READ COMMITTED the commit validates no plain read.
-        is_noted = scope is not _SNAPSHOT or not cached.is_plain_read or attempt.nesting or not transaction.has_rows
-        # This may renew the lease, which would wait for a statement that holds an old catalogue.
-        if is_noted and (checking := note_use(execution, transaction, cached.plan, is_held)) is not None:
-            await checking
-        if transaction.draft is not None:
-            transaction.journal.close()
-        # The journal comes last, when nothing can fail.  It needs no first query with its own snapshot, which relies on no lock.
-        elif cached.duties.is_recorded and (scope is not _SNAPSHOT or cached.duties.has_effects or transaction.journal.has_statements):
-            record_result(execution, transaction, cached.plan, result)
+        await _end_in_transaction(cached, execution, transaction, result, scope, is_held)
     return result
 
 
@@ -168,6 +160,22 @@ def _begin_in_transaction(
     # The checks of these reads come after the savepoint, so that they are undone with the statement.
     if cached.duties.is_always_serializable:
         execution.attempt.enter(checked_reads(statement, execution))
+
+
+async def _end_in_transaction(
+    cached: CachedPlan, execution: Execution, transaction: OpenTransaction, result: Result, scope: Scope, was_held: bool
+) -> None:
+    """Note the tables that a statement has used, and record it for a replay.  was_held: it began with a hold on the catalogue."""
+    # Under READ COMMITTED the commit validates no plain read.
+    is_noted = scope is not _SNAPSHOT or not cached.is_plain_read or execution.attempt.nesting or not transaction.has_rows
+    # This may renew the lease, which would wait for a statement that holds an old catalogue.
+    if is_noted and (checking := note_use(execution, transaction, cached.plan, was_held)) is not None:
+        await checking
+    if transaction.draft is not None:
+        transaction.journal.close()
+    # The journal comes last, when nothing can fail.  It needs no first query with its own snapshot, which relies on no lock.
+    elif cached.duties.is_recorded and (scope is not _SNAPSHOT or cached.duties.has_effects or transaction.journal.has_statements):
+        record_result(execution, transaction, cached.plan, result)
 
 
 def _begin_autocommit(cached: CachedPlan, execution: Execution) -> None:
@@ -276,10 +284,7 @@ async def _fail(error: Exception, execution: Execution, statement: ParsedStateme
     """Complete an error for the client, and audit it.  Raises the error that repeats the statement instead, if that may help."""
     attempt, catalogs, audit = execution.attempt, execution.services.catalogs, execution.services.audit
     if isinstance(error, TxnBlockNeededError) and cached is not None:
-        if attempt.nesting is not None:
-            cached.history.needs_txn_block = True
-        if cached.history.needs_txn_block and attempt.may_speculate and cached.duties.may_speculate:
-            attempt.speculation = cached.history.speculation
+        _note_need_of_txn_block(cached, attempt)
     else:
         attempt.admit(Effect.EXTERNAL)  # the client would see an error that stale rows may have caused
     if isinstance(error, SqlError):
@@ -300,6 +305,14 @@ async def _fail(error: Exception, execution: Execution, statement: ParsedStateme
         # After its grace, the statement's own lease ends before that of its first version (`catalog_moves`).
         if await catalogs.has_expired(attempt.held) or await catalogs.has_expired(attempt.leased):
             raise DeadlineExceededError("the catalogue's lease has run out") from error
+
+
+def _note_need_of_txn_block(cached: CachedPlan, attempt: Attempt) -> None:
+    """Remember that the routines of a plan need a transaction block, and let the run in that block speculate."""
+    if attempt.nesting is not None:
+        cached.history.needs_txn_block = True
+    if cached.history.needs_txn_block and attempt.may_speculate and cached.duties.may_speculate:
+        attempt.speculation = cached.history.speculation
 
 
 def _prepare_for_client(result: Result, execution: Execution, is_in_txn_block: bool) -> None:

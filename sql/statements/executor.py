@@ -230,15 +230,8 @@ class StatementExecutor:
             else:
                 result = await self._attempts(session, statement, parameters)
             return result
-        except _FULL_DISK_ERRORS as error:
-            self._name_full_disks(error)
-            if isinstance(error, UnknownOutcomeError):
-                session.locks.note_unknown_outcome()
-            raise
         except SqlError as error:
-            if is_counted:
-                count_error(session, self._services, error)
-            _prepare_for_client(error, session, statement)
+            self._finish_error(error, session, statement, is_counted=is_counted)
             raise
         finally:
             session.described = session.tentative_counts = None
@@ -281,6 +274,17 @@ class StatementExecutor:
                 self._name_full_disks(error)
             session.fail_transaction()
             raise
+
+    def _finish_error(self, error: SqlError, session: SessionState, statement: ParsedStatement, *, is_counted: bool) -> None:
+        """Complete the error of a statement for the client.  Count it, unless a full disk may have caused it."""
+        if isinstance(error, _FULL_DISK_ERRORS):
+            self._name_full_disks(error)
+            if isinstance(error, UnknownOutcomeError):
+                session.locks.note_unknown_outcome()
+            return
+        if is_counted:
+            count_error(session, self._services, error)
+        _prepare_for_client(error, session, statement)
 
     def _name_full_disks(self, error: SqlError) -> None:
         if error.detail is None:

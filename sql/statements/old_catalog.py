@@ -88,8 +88,7 @@ async def _runs_unconfirmed(
         if plan.is_reading:
             # Its attempt checks that the lease covers the time that it reads.
             return not plan.has_effects and _reads_past(session, statement)
-        calls = plan.query.effects.calls - (_FUNCTIONS_OF_ROOT if is_root else _FUNCTIONS)
-        if cached.tables or any(each.has_effect or each.reads_catalog for name in calls for each in BY_NAME.get(name, ())):
+        if cached.tables or _has_guarded_calls(plan, is_root=is_root):
             return False
         # Binding fails without the users' objects if the query names one, such as an enum.
         database = replace(current_database(catalog, session), types=())
@@ -98,3 +97,9 @@ async def _runs_unconfirmed(
     except SqlError:
         return False  # the old catalogue may be the cause
     return True
+
+
+def _has_guarded_calls(plan: QueryPlan, *, is_root: bool) -> bool:
+    """Tell whether a query calls a function that has an effect or reads the catalogue, and is not listed as an exception."""
+    calls = plan.query.effects.calls - (_FUNCTIONS_OF_ROOT if is_root else _FUNCTIONS)
+    return any(each.has_effect or each.reads_catalog for name in calls for each in BY_NAME.get(name, ()))

@@ -12,6 +12,7 @@ Invariants:
 import logging
 from collections.abc import Mapping
 
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, users_tablespaces
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import acting_role, role_ids
@@ -66,42 +67,28 @@ class SetPlan:
 
 def change_setting(execution: Execution, name: str, value: str | None, *, is_local: bool) -> None:
     """Change any setting; None resets it.  Raises InsufficientPrivilegeError, and as `SessionState.change_setting` does."""
-    session, catalog, key = execution.session, execution.catalog, name.lower()
-    nesting = execution.attempt.nesting
-    if key in ("role", "session_authorization") and nesting is not None and (nesting.security_definers or nesting.restrictions):
-        place = "security-restricted operation" if nesting.restrictions else "security-definer function"
-        raise InsufficientPrivilegeError(f'cannot set parameter "{key}" within {place}')
-    if key == "role":
-        # The role with which the session began was checked for the user who logged in.
-        first = session.defaults["role"] if session.user == session.login_user else "none"
-        role = first if value is None else value
-        found = _taken_role(catalog, session.user, role)
-        session.act_as(session.user, role, _ids_with(session, role, found), is_superuser=found.is_superuser, is_local=is_local)
-    elif key == "session_authorization":
-        user = session.login_user if value is None else value
-        found = acting_role(catalog, user) if user == session.login_user else _role_named(catalog, user)
-        if user != session.login_user and not acting_role(catalog, session.login_user).is_superuser:
-            raise InsufficientPrivilegeError(f'permission denied to set session authorization "{user}"', hint="It takes a superuser.")
-        session.act_as(user, "none", _ids_of(user, found), is_superuser=found.is_superuser, is_local=is_local)
-    elif key == "transaction_read_only":
-        _change_read_only(session, SETTINGS[key].checked(key, value or session.settings["default_transaction_read_only"]) == "on")
-    elif key == "transaction_deferrable":
-        deferrable = SETTINGS[key].checked(key, value or session.settings["default_transaction_deferrable"])
-        if session.transaction is not None:
-            session.transaction.deferrable = deferrable
-    elif key == "transaction_isolation":
-        level = session.settings.default_level if value is None else SETTINGS[key].checked(key, value)
-        if session.transaction is not None:
-            session.transaction.set_level(level, session.settings)
-    else:
-        check_may_set(key, acting_role(catalog, session.current_user))
-        if key == "default_tablespace" and value and value not in [each.name for each in (PG_DEFAULT, *users_tablespaces(catalog))]:
-            raise InvalidParameterError(f'invalid value for parameter "{key}": "{value}"', detail=f'Tablespace "{value}" does not exist.')
-        if key == "isolation_mode" and is_local:
-            _check_mode_open(session, session.defaults[key] if value is None else SETTINGS[key].checked(key, value))
-        if key == "client_encoding" and value and not session.is_postgres_client and converting_encoding(SETTINGS[key].checked(key, value)):
-            raise FeatureNotSupportedError(f'parameter "{key}" does not support the value "{value}"', hint="dsdb's protocol uses UTF8.")
-        session.change_setting(name, value, is_local=is_local)
+    session, key = execution.session, name.lower()
+    match key:
+        case "role":
+            _check_identity_open(execution, key)
+            _change_role(session, execution.catalog, value, is_local=is_local)
+        case "session_authorization":
+            _check_identity_open(execution, key)
+            _change_user(session, execution.catalog, value, is_local=is_local)
+        case "transaction_read_only":
+            _change_read_only(session, SETTINGS[key].checked(key, value or session.settings["default_transaction_read_only"]) == "on")
+        case "transaction_deferrable":
+            deferrable = SETTINGS[key].checked(key, value or session.settings["default_transaction_deferrable"])
+            if session.transaction is not None:
+                session.transaction.deferrable = deferrable
+        case "transaction_isolation":
+            level = session.settings.default_level if value is None else SETTINGS[key].checked(key, value)
+            if session.transaction is not None:
+                session.transaction.set_level(level, session.settings)
+        case _:
+            check_may_set(key, acting_role(execution.catalog, session.current_user))
+            _check_value(session, execution.catalog, key, value, is_local=is_local)
+            session.change_setting(name, value, is_local=is_local)
 
 
 def check_may_set(name: str, role: RoleDescriptor, *, is_for_database: bool = False) -> None:
@@ -112,6 +99,47 @@ def check_may_set(name: str, role: RoleDescriptor, *, is_for_database: bool = Fa
         raise UnchangeableSettingError(f'parameter "{name.lower()}" can only be set for a database', hint="Use ALTER DATABASE ... SET.")
     if not role.is_superuser:
         raise InsufficientPrivilegeError(f'permission denied to set parameter "{name.lower()}"', hint="It takes a superuser.")
+
+
+def _check_identity_open(execution: Execution, key: str) -> None:
+    """Refuse a change of the role or the user while code runs with the privileges of its owner."""
+    nesting = execution.attempt.nesting
+    if nesting is not None and (nesting.security_definers or nesting.restrictions):
+        place = "security-restricted operation" if nesting.restrictions else "security-definer function"
+        raise InsufficientPrivilegeError(f'cannot set parameter "{key}" within {place}')
+
+
+def _change_role(session: SessionState, catalog: CatalogSnapshot, value: str | None, *, is_local: bool) -> None:
+    """Run SET ROLE."""
+    # The role with which the session began was checked for the user who logged in.
+    first = session.defaults["role"] if session.user == session.login_user else "none"
+    role = first if value is None else value
+    found = _taken_role(catalog, session.user, role)
+    session.act_as(session.user, role, _ids_with(session, role, found), is_superuser=found.is_superuser, is_local=is_local)
+
+
+def _change_user(session: SessionState, catalog: CatalogSnapshot, value: str | None, *, is_local: bool) -> None:
+    """Run SET SESSION AUTHORIZATION."""
+    user = session.login_user if value is None else value
+    found = acting_role(catalog, user) if user == session.login_user else _role_named(catalog, user)
+    if user != session.login_user and not acting_role(catalog, session.login_user).is_superuser:
+        raise InsufficientPrivilegeError(f'permission denied to set session authorization "{user}"', hint="It takes a superuser.")
+    session.act_as(user, "none", _ids_of(user, found), is_superuser=found.is_superuser, is_local=is_local)
+
+
+def _check_value(session: SessionState, catalog: Catalog, key: str, value: str | None, *, is_local: bool) -> None:
+    """Refuse a value that the catalogue, the open transaction or the protocol of the session rules out."""
+    match key:
+        case "default_tablespace" if value:
+            if value not in [each.name for each in (PG_DEFAULT, *users_tablespaces(catalog))]:
+                detail = f'Tablespace "{value}" does not exist.'
+                raise InvalidParameterError(f'invalid value for parameter "{key}": "{value}"', detail=detail)
+        case "isolation_mode" if is_local:
+            _check_mode_open(session, session.defaults[key] if value is None else SETTINGS[key].checked(key, value))
+        case "client_encoding" if value and not session.is_postgres_client:
+            if converting_encoding(SETTINGS[key].checked(key, value)):
+                message = f'parameter "{key}" does not support the value "{value}"'
+                raise FeatureNotSupportedError(message, hint="dsdb's protocol uses UTF8.")
 
 
 def _check_mode_open(session: SessionState, mode: str) -> None:

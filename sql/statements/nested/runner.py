@@ -79,6 +79,7 @@ _REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
 _NO_CONTEXT = nullcontext()
 _RunPlan = Callable[[Plan, Execution], Awaitable[Result]]
 """Replaces `Plan.run`."""
+_StoreRows = Callable[[], Awaitable[None]]
 
 
 class NestedFrame(Frame, kw_only=True):
@@ -237,16 +238,12 @@ class NestedFrame(Frame, kw_only=True):
         session, root, attempt = caller.session, caller.root, caller.attempt
         if nesting.depth >= nesting.computing_depth:
             raise OutOfStepError
-        store_later = None
-        if (store_rows := self.store_rows) is not None:
-            if caller.lazily_stored is None or self.trigger is not None:
-                await store_rows()
-            else:
-                store_later = store_rows
+        store_later = None if (store_rows := self.store_rows) is None else await self._store_or_defer(store_rows)
         attempt.work += STATEMENT_WORK
         nesting.steps += 1
         if attempt.work >= PAUSE_COST:
             await attempt.pause()
+
         of_caller = session.inputs, session.next_runs, is_statement_heavy()
         session.inputs, session.next_runs, cached = self.inputs, (), None
         try:
@@ -257,6 +254,7 @@ class NestedFrame(Frame, kw_only=True):
                 if isinstance(statement.tree, CALLS) and (call := await resolve_execute(root.services, session, statement, parameters)):
                     statement, parameters = call.statement, call.parameters
             nesting.has_just_begun = False
+
             if session.epoch.catalog is not root.catalog:
                 begin_epoch(session, statement, root.catalog, root.services)
             cached = planner.known_plan(session, statement, parameters, root.catalog)
@@ -265,8 +263,9 @@ class NestedFrame(Frame, kw_only=True):
             if not nesting.has_left_catalog and (root.is_in_txn_block or not commits_with_catalog(root)):
                 await leave_catalog(root, nesting)
             cached = cached or await planner.plan_in_thread(session, statement, parameters, root.catalog)
-            if nesting.reader is not None and (not cached.is_plain_read or nesting.steps > nesting.steps_max):
-                raise OutOfStepError
+
+            if nesting.reader is not None:
+                _check_in_step(cached, nesting)
             if store_later is not None and _may_meet_write(cached, caller):
                 await store_later()
             is_volatile = self.is_volatile
@@ -275,6 +274,7 @@ class NestedFrame(Frame, kw_only=True):
             await _prepare_transaction(statement, cached.plan, root, nesting)
             if attempt.speculative is not None:
                 attempt.admit(cached.duties.effect)
+
             txn = root.whole_txn if is_volatile and not session.reads_past else caller.txn
             if not is_volatile or txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
                 return await _run_once(statement, cached, parameters, self, run, txn)
@@ -282,18 +282,22 @@ class NestedFrame(Frame, kw_only=True):
         except RowLockedError as error:
             raise to_sql_error(error, root.catalog, caller.access) from error
         except SqlError as error:
-            if cached is not None and cached.is_plain_read and cached.tables and needs_wide_numerics(error, session):
+            if _only_reads_tables(cached) and needs_wide_numerics(error, session):
                 nesting.check_alone()
                 with turned_on(WIDE_NUMERICS, session):
                     return await self._run(statement, parameters, run)
-            error.position = None
-            finish_error(error, root.catalog, caller.access)
-            if root.services.audit is not None and root.services.audit.is_on and not root.attempt.is_replay and error.context is None:
-                note_failure(root.services.audit, caller, statement, error)
+            _finish_nested_error(error, statement, caller)
             raise
         finally:
             session.inputs, session.next_runs = of_caller[:2]
             mark_statement(of_caller[2])
+
+    async def _store_or_defer(self, store_rows: _StoreRows) -> _StoreRows | None:
+        """Store the rows that the calling statement has written so far.  Return the function instead if only some statements need them."""
+        if self.execution.lazily_stored is not None and self.trigger is None:
+            return store_rows
+        await store_rows()
+        return None
 
     async def _run_at_new_snapshot(
         self, statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], run: _RunPlan | None, txn: Transaction
@@ -342,6 +346,26 @@ def _may_meet_write(cached: CachedPlan, caller: Execution) -> bool:
     if not cached.is_plain_read or not isinstance(cached.plan, QueryPlan) or caller.lazily_stored is None:
         return True
     return family_id(caller.lazily_stored, caller) in [family_id(table, caller) for table in cached.plan.query.effects.reads]
+
+
+def _check_in_step(cached: CachedPlan, nesting: Nesting) -> None:
+    """Raise OutOfStepError unless calls that run in lockstep may run this statement too."""
+    if not cached.is_plain_read or nesting.steps > nesting.steps_max:
+        raise OutOfStepError
+
+
+def _only_reads_tables(cached: CachedPlan | None) -> bool:
+    return cached is not None and cached.is_plain_read and bool(cached.tables)
+
+
+def _finish_nested_error(error: SqlError, statement: ParsedStatement, caller: Execution) -> None:
+    """Complete the error of a nested statement for the client, and audit it unless it comes from a routine further in."""
+    root = caller.root
+    error.position = None
+    finish_error(error, root.catalog, caller.access)
+    audit = root.services.audit
+    if audit is not None and audit.is_on and not root.attempt.is_replay and error.context is None:
+        note_failure(audit, caller, statement, error)
 
 
 def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:

@@ -216,6 +216,50 @@ class SessionTransactions:
         """Run a statement in the open transaction, which is replayed after a conflict.  calls: of its earlier run.  Raises SqlErrors."""
         transaction, catalogs, cursors = session.transaction, self._services.catalogs, session.cursors
         assert transaction is not None
+        await self._enter_statement(session, transaction, statement)
+        calls = transaction.calls = transaction.calls if transaction.is_alone and not transaction.has_queried else calls or CallRecord()
+        renewals, lookups = 0, cursors.lookups
+        while True:
+            began, draft = self._services.clock(), transaction.draft
+            catalog = transaction.catalog if draft is None else draft.catalog
+            catalog = catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+            before = session.settings, session.sequence_values.copy(), session.last_sequence
+            step = JournalStatement(statement, parameters, before, transaction.constraint_modes, calls, session.query_text, cursors.opened)
+            try:
+                result = await self.attempts.attempt(session, transaction, catalog, statement, parameters, step)
+                break
+            except (PortError, CorruptionError, BarredTableError, OutdatedTableError) as error:
+                if isinstance(error, CONFLICTS):
+                    # It may run again, and must not find its own schema changes then.  With an earlier draft nothing is replayed.
+                    transaction.draft = None if draft is None else transaction.draft
+                    await _undo_step(session, step)
+                if await self._replayer.replay(session, transaction, error, began):
+                    continue
+                if _may_renew_lease(error, session, transaction) and (renewals := renewals + 1) < ALONE_ATTEMPTS_MAX:
+                    await catalogs.renew_after(catalog)
+                    continue
+                transaction.fail()
+                if isinstance(error, OutdatedTableError):
+                    raise
+                raise await error_of_txn_block(error, session.settings, transaction, catalog, self._services) from error
+            except SqlError as error:
+                if remedying_setting(error) and _can_undo(session, transaction, step, lookups):
+                    await _undo_step(session, step)
+                    run = partial(self.run_within, calls=calls)
+                    if (again := await rerun_widened(error, run, session, statement, parameters, catalog)) is not None:
+                        return again
+                record_failure(session, transaction, step, error)
+                if not await self.attempts.find_newer_names(session, transaction, error):
+                    raise
+        if transaction.is_alone or not transaction.may_wait:
+            # The caller repeats the whole transaction.
+            transaction.journal.close()
+        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
+        return result
+
+    async def _enter_statement(self, session: SessionState, transaction: OpenTransaction, statement: ParsedStatement) -> None:
+        """Refuse a statement that the transaction cannot run.  Otherwise fix the isolation level, and give it the present rights."""
+        catalogs, cursors = self._services.catalogs, session.cursors
         if transaction.status is _FAILED:
             raise failed_transaction()
         if statement.as_of is not None:
@@ -235,51 +279,6 @@ class SessionTransactions:
                 present = await newest_catalog(catalogs)
             if present.version != transaction.rights_version:
                 transaction.use_rights_of(present)
-        calls = transaction.calls = transaction.calls if transaction.is_alone and not transaction.has_queried else calls or CallRecord()
-        renewals, lookups = 0, cursors.lookups
-        while True:
-            began, draft = self._services.clock(), transaction.draft
-            catalog = transaction.catalog if draft is None else draft.catalog
-            catalog = catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-            before = session.settings, session.sequence_values.copy(), session.last_sequence
-            step = JournalStatement(statement, parameters, before, transaction.constraint_modes, calls, session.query_text, cursors.opened)
-            try:
-                result = await self.attempts.attempt(session, transaction, catalog, statement, parameters, step)
-                break
-            except (PortError, CorruptionError, BarredTableError, OutdatedTableError) as error:
-                if isinstance(error, CONFLICTS):
-                    # It may run again, and must not find its own schema changes then.  With an earlier draft nothing is replayed.
-                    transaction.draft = None if draft is None else transaction.draft
-                    session.undo_attempt(before)
-                    await cursors.close_after(step.cursors)
-                if await self._replayer.replay(session, transaction, error, began):
-                    continue
-                is_first = transaction.catalog is None and not session.inputs.is_spent
-                if isinstance(error, DeadlineExceededError) and is_first and (renewals := renewals + 1) < ALONE_ATTEMPTS_MAX:
-                    # No earlier statement has used rows, so the attempt can go on under a new lease.
-                    await catalogs.renew_after(catalog)
-                    continue
-                transaction.fail()
-                if isinstance(error, OutdatedTableError):
-                    raise
-                raise await error_of_txn_block(error, session.settings, transaction, catalog, self._services) from error
-            except SqlError as error:
-                # Flushed writes, and moves of an older cursor, cannot be undone.  A COPY that can run again has written nothing.
-                has_moved = cursors.lookups != lookups and any(each.number <= step.cursors for each in cursors.by_name.values())
-                if remedying_setting(error) and not has_moved and (not transaction.txn.has_flushed or session.inputs.stream is not None):
-                    session.undo_attempt(before)
-                    await cursors.close_after(step.cursors)
-                    run = partial(self.run_within, calls=calls)
-                    if (again := await rerun_widened(error, run, session, statement, parameters, catalog)) is not None:
-                        return again
-                record_failure(session, transaction, step, error)
-                if not await self.attempts.find_newer_names(session, transaction, error):
-                    raise
-        if transaction.is_alone or not transaction.may_wait:
-            # The caller repeats the whole transaction.
-            transaction.journal.close()
-        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
-        return result
 
     # Statements that control it.
 
@@ -318,18 +317,20 @@ class SessionTransactions:
                 await self.end(session)
                 return Result("ROLLBACK", notices=() if transaction is not None else (_NOT_IN_PROGRESS,))
             case Verb.SET_CHARACTERISTICS:
-                if statement.read_only is not None:
-                    session.change_setting("default_transaction_read_only", "on" if statement.read_only else "off")
-                if statement.level is not None:
-                    session.change_setting("default_transaction_isolation", statement.level)
-                if statement.deferrable is not None:
-                    session.change_setting("default_transaction_deferrable", "on" if statement.deferrable else "off")
+                _set_characteristics(session, statement)
                 return Result("SET")
             case Verb.SET_TRANSACTION:
                 if transaction is None and not begin:
                     return Result("SET", notices=(_NOT_IN_TXN_BLOCK,))
                 await self._set_modes(session, transaction or self.begin(session, is_implicit=begin is Begin.IMPLICIT), statement)
                 return Result("SET")
+        await self._control_savepoint(session, transaction, statement, begin)
+        return Result(statement.tag)
+
+    async def _control_savepoint(
+        self, session: SessionState, transaction: OpenTransaction | None, statement: TransactionStatement, begin: Begin
+    ) -> None:
+        """Run SAVEPOINT, RELEASE or ROLLBACK TO."""
         if transaction is None:
             if not begin or statement.verb is not Verb.SAVEPOINT:
                 raise NoActiveTransactionError(f"{statement.verb.value.upper()} can only be used in transaction blocks")
@@ -346,7 +347,6 @@ class SessionTransactions:
                 session.undo_settings(savepoint.settings)
                 session.locks.keep_first(savepoint.locks)
                 await session.cursors.close_after(savepoint.cursors)
-        return Result(statement.tag)
 
     def _chain(self, session: SessionState, statement: TransactionStatement, ended: OpenTransaction | None) -> None:
         """Open a transaction with the modes of the one that has ended."""
@@ -538,6 +538,35 @@ def fail_txn_block(session: SessionState, transaction: OpenTransaction | None, e
 def failed_transaction() -> FailedTransactionError:
     """Return the error for a statement in a transaction that has failed."""
     return FailedTransactionError("current transaction is aborted, commands ignored until end of transaction block", hint="Send ROLLBACK.")
+
+
+async def _undo_step(session: SessionState, step: JournalStatement) -> None:
+    """Return the session to its state before a statement that is to run again."""
+    session.undo_attempt(step.before)
+    await session.cursors.close_after(step.cursors)
+
+
+def _can_undo(session: SessionState, transaction: OpenTransaction, step: JournalStatement, lookups: int) -> bool:
+    """Tell whether a failed statement can be undone.  lookups: the session's count of uses of cursors before it."""
+    # Flushed writes, and moves of an older cursor, cannot be undone.  A COPY that can run again has written nothing.
+    cursors = session.cursors
+    has_moved = cursors.lookups != lookups and any(each.number <= step.cursors for each in cursors.by_name.values())
+    return not has_moved and (not transaction.txn.has_flushed or session.inputs.stream is not None)
+
+
+def _may_renew_lease(error: Exception, session: SessionState, transaction: OpenTransaction) -> bool:
+    """Tell whether an attempt can go on under a new lease of the catalogue, because no earlier statement has used rows."""
+    return isinstance(error, DeadlineExceededError) and transaction.catalog is None and not session.inputs.is_spent
+
+
+def _set_characteristics(session: SessionState, statement: TransactionStatement) -> None:
+    """Set the modes of the session's later transactions."""
+    if statement.read_only is not None:
+        session.change_setting("default_transaction_read_only", "on" if statement.read_only else "off")
+    if statement.level is not None:
+        session.change_setting("default_transaction_isolation", statement.level)
+    if statement.deferrable is not None:
+        session.change_setting("default_transaction_deferrable", "on" if statement.deferrable else "off")
 
 
 def is_about_settings(statement: ParsedStatement) -> bool:
