@@ -302,10 +302,7 @@ class Poller:
                 (gate.open if is_idle else gate.close)()
             for file, flags in events:
                 if file not in watches:
-                    if file != self._event_file:
-                        others.append((file, flags))
-                    while self._from_threads:
-                        soon.append(self._from_threads.popleft())
+                    self._take_unwatched(file, flags, others)
                 elif self.answers_nodes_first and (watch := watches[file]).is_read_by_task():
                     postponed[watch] = postponed.get(watch, 0) | flags
                 else:
@@ -318,12 +315,24 @@ class Poller:
                 next(iter(idlers)).settle(is_idle)
                 self._finish_turn()
             if (time := self._now()) >= timers[0][0]:
-                while timers[0][0] <= time or timers[0][2].is_settled:
-                    heapq.heappop(timers)[2].settle(None)
-                self._finish_turn()
+                self._fire_timers(time)
                 time = self._now()
             if others or tasks or time >= until:
                 return others
+
+    def _take_unwatched(self, file: int, flags: int, others: list[tuple[int, int]]) -> None:
+        """Keep the event of one of trio's files for it, and queue the calls that threads have left."""
+        if file != self._event_file:
+            others.append((file, flags))
+        while self._from_threads:
+            self._soon.append(self._from_threads.popleft())
+
+    def _fire_timers(self, time: float) -> None:
+        """Settle the timers that are due, and continue their waiters."""
+        timers = self._timers
+        while timers[0][0] <= time or timers[0][2].is_settled:
+            heapq.heappop(timers)[2].settle(None)
+        self._finish_turn()
 
     def _continue_sessions(self) -> None:
         """Give postponed sessions their part of a turn."""

@@ -129,11 +129,7 @@ class Election(Leading):
         if message.term < self.term:
             self._refuse(message)
             return
-        if message.sender == self.followed and message.sender != self.replica and message.term > self.followed_term:
-            # The followed leader asks for votes, so it no longer leads.
-            self._unfollow()
-        elif message.transfer and message.term > self.followed_term and self.role is not Role.LEADER:
-            # The leader of the previous term stepped down, and all earlier leaderships ended with its election.
+        if self._proves_step_down(message):
             self._unfollow()
         is_ignored = self._must_ignore(message)
         if not is_ignored or self.role is not Role.LEADER:
@@ -151,6 +147,18 @@ class Election(Leading):
                 # The rival has a shorter log.  It may have ignored our request because of a promise that has ended since.
                 self._ask_votes(pre=True)
             return
+        self._grant_vote(message)
+
+    def _proves_step_down(self, message: Vote) -> bool:
+        """Tell whether a request for votes proves that the followed leader no longer leads."""
+        if message.term <= self.followed_term:
+            return False
+        if message.sender == self.followed and message.sender != self.replica:
+            return True  # that leader asks for votes itself
+        # In a transfer the leader of the previous term stepped down, and all earlier leaderships ended with its election.
+        return message.transfer and self.role is not Role.LEADER
+
+    def _grant_vote(self, message: Vote) -> None:
         if message.pre and self.role is Role.PRE_CANDIDATE and message.sender < self.replica:
             # If the requests of two replicas cross, both would win the pre-vote, and then split the votes.
             self._become_follower(self.term, NO_REPLICA)

@@ -138,11 +138,10 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     met = blocks.foreign_at(keys, meta.attempt)
     in_blocks = own_rows(replica, meta.attempt, keys) if blocks else {}
     lows = [writes.read_ts or MIN_TIMESTAMP] * len(keys) if writes.is_checked else writes.lows
-    since = min([before(ts), *[low for low in lows if low is not None]]) if lows else before(ts)
     absent = set(compress(keys, writes.absent))
-    checked = [key for key, low in zip(keys, lows) if low is not None] if since < replica.machine.newest_ts else ()
-    asked = replica.keys_in_doubt(keys, ts, absent.union(checked))
+    asked, since = _keys_to_look_up(replica, keys, ts, lows, absent)
     states = dict(zip(asked, replica.rows.key_states(asked, since, absent))) if asked else {}
+
     for at, (key, value, stored) in enumerate(zip(keys, writes.values, map(states.get, keys, repeat(_UNCHANGED)))):
         current = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
         intent = in_blocks[key].intent if key in in_blocks else current.intent
@@ -164,6 +163,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         missing_values.append(value)
         if current.ts >= ts:
             bound = max(bound, current.ts)
+
     if met:
         raise IntentConflict(met, ts, is_write=True)
     if existing is not None:
@@ -187,6 +187,15 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         older=tuple(older),
         replaced=replaced_rows(replica, [in_blocks[key] for key in missing if key in in_blocks]) if in_blocks else (),
     )
+
+
+def _keys_to_look_up(
+    replica: Replica, keys: Sequence[bytes], ts: Timestamp, lows: Sequence[Timestamp | None], absent: set[bytes]
+) -> tuple[Sequence[bytes], Timestamp]:
+    """Return the keys whose stored state may matter to a prewrite (rule 69), and the timestamp above which their versions do."""
+    since = min([before(ts), *[low for low in lows if low is not None]]) if lows else before(ts)
+    checked = [key for key, low in zip(keys, lows) if low is not None] if since < replica.machine.newest_ts else ()
+    return replica.keys_in_doubt(keys, ts, absent.union(checked)), since
 
 
 def kept_writes(intent: Intent, marks: Sequence[int]) -> tuple[tuple[int, bytes | None], ...]:

@@ -156,18 +156,31 @@ def read_newest(
             # The gateway's buffer no longer has the flushed writes of a large transaction.
             values[-1] = intent.value
     if is_sharing and has_intents and not met:
-        # A row of a block intent that is put where none exists creates one.
-        met = provisional.foreign_at([key for key, value in zip(keys, values) if value is None], attempt)
+        met = _creating_block_intents(replica, keys, values, attempt)
     if met:
         raise IntentConflict(met, ts, is_write=True)
     if not at_ts:
         return newest, values
     if is_sharing and (has_intents or newest > ts):
-        older = evaluate.read_keys(replica, keys, ts, attempt, None)
-        return newest, None if any((old is None) != (new is None) for old, new in zip(older, values)) else older
+        return newest, _read_if_same_rows_exist(replica, keys, values, ts, attempt)
     if newest > ts:
         return newest, None
     if ts < replica.machine.state.threshold:
         raise KvError(BelowThreshold(replica.machine.state.threshold))
     replica.cache.note_keys(keys, ts, attempt)
     return newest, values
+
+
+def _creating_block_intents(
+    replica: Replica, keys: Sequence[bytes], values: Sequence[bytes | None], attempt: AttemptId
+) -> list[tuple[bytes, Intent]]:
+    """Return the block intents of others on the keys that have no row.  These create one, so a lock FOR KEY SHARE cannot pass them."""
+    return replica.machine.provisional.foreign_at([key for key, value in zip(keys, values) if value is None], attempt)
+
+
+def _read_if_same_rows_exist(
+    replica: Replica, keys: Sequence[bytes], newest: Sequence[bytes | None], ts: Timestamp, attempt: AttemptId
+) -> list[bytes | None] | None:
+    """Read keys at `ts`.  Return None if a row was created or removed since then (rule 41).  newest: their newest values."""
+    older = evaluate.read_keys(replica, keys, ts, attempt, None)
+    return None if any((old is None) != (new is None) for old, new in zip(older, newest)) else older

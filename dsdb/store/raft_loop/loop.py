@@ -513,8 +513,8 @@ class RaftLoop:
         raft, range_id = replica.raft, replica.range_id
         if raft.has_ready:
             # Entries that cannot be applied yet stay in the log, or a store that catches up would hold all of them in memory.
-            is_queued = range_id in self._to_apply and self._to_apply[range_id]
-            ready = raft.ready(not is_queued and self._batch.size_bytes <= TURN_BYTES)
+            queued = self._to_apply.get(range_id)
+            ready = raft.ready(not queued and self._batch.size_bytes <= TURN_BYTES)
             if ready.role_change or ready.snapshot or ready.hard_state:
                 self._change_state(replica, ready)
             if ready.entries:
@@ -532,14 +532,7 @@ class RaftLoop:
                 else:
                     self.outbox.add(self._addressed(replica, ready.messages_after_sync))
             if ready.committed or raft.log.applying < raft.log.commit:
-                if raft.log.applied < raft.log.last_change:
-                    # A membership change suspends the lease from its commit on, because followers may apply it first.
-                    replica.recheck_lease()
-                if not replica.machine.is_damaged or replica.is_installing:
-                    self._to_apply[range_id] += ready.committed
-                if raft.log.applying < raft.log.commit and not is_queued:
-                    self._dirty.add(range_id)
-                    self._has_more = self._has_more or not ready.committed
+                self._queue_committed(replica, ready, queued)
         queue = self._to_apply.get(range_id)
         if queue and not replica.is_installing and range_id not in self.pacing.waiting:
             context = self._context
@@ -557,6 +550,21 @@ class RaftLoop:
             self._after_write.append(self._events.on_snapshot_switched(replica, self._batch, ready))
         if ready.hard_state is not None:
             self._batch.put(META, replica.keys.hard_state, encode(ready.hard_state))
+
+    def _queue_committed(self, replica: Replica, ready: Ready, queued: deque[Entry] | None) -> None:
+        """Queue committed entries for `_apply`, and come back for those that are still in the log.
+
+        queued: the range's queue, if it had one.  If that has entries now, `_applied` brings the range back instead.
+        """
+        raft_log = replica.raft.log
+        if raft_log.applied < raft_log.last_change:
+            # A membership change suspends the lease from its commit on, because followers may apply it first.
+            replica.recheck_lease()
+        if not replica.machine.is_damaged or replica.is_installing:
+            self._to_apply[replica.range_id] += ready.committed
+        if raft_log.applying < raft_log.commit and not queued:
+            self._dirty.add(replica.range_id)
+            self._has_more = self._has_more or not ready.committed
 
     def _addressed(self, replica: Replica, messages: tuple[Message, ...]) -> list[Addressed]:
         """Return messages with the stores that get them.  A Raft snapshot is streamed instead, from the state after this turn."""
@@ -586,28 +594,18 @@ class RaftLoop:
             if entry.kind is _CONFIG:
                 self._apply_config(replica, entry)
             elif not entry.data:
-                machine.advance(entry.index, entry.term)
-                replica.take_proposal(entry.index, entry.term)
-                if entry.term == replica.raft.term and replica.is_leader:
-                    self._after_write.append(partial(self._events.on_lease_started, replica, entry.term))
+                self._apply_empty(replica, entry)
             else:
                 proposal = replica.take_proposal(entry.index, entry.term) if replica.pending else None
                 command = proposal.command if proposal else machine.command_in_parts(entry.index) or decode_command(entry.data)
                 try:
                     must_wait = last > 0 and machine.needs_written_state(command)
                     if must_wait or apply_part(replica, batch, entry, command):
-                        if not must_wait:
-                            self._has_more = True
-                            self.pacing.defer(replica.range_id)
-                        if proposal is not None:
-                            replica.pending[entry.index] = proposal
+                        self._postpone(replica, entry, proposal, is_partly_applied=not must_wait)
                         break
-                    if type(command) is MergeCommand and command.lease_term == entry.term and may_absorb(machine.state, command.attempt):
-                        ends = self._events.on_merge(replica, batch, command)
-                        if ends is None:
-                            queue.clear()
-                            break
-                        self._after_write += ends
+                    if type(command) is MergeCommand and not self._absorb(replica, entry, command):
+                        queue.clear()
+                        break
                     result = machine.apply(batch, entry.index, entry.term, command)
                 except CorruptionError as error:
                     self._halt_damaged(replica, entry, proposal, error)
@@ -634,6 +632,30 @@ class RaftLoop:
         if machine.provisional.committed:
             replica.has_blocks = True
         self._after_write.append(partial(self._applied, replica, last))
+
+    def _apply_empty(self, replica: Replica, entry: Entry) -> None:
+        """Apply the first entry of a term, with which the lease of its leader begins."""
+        replica.machine.advance(entry.index, entry.term)
+        replica.take_proposal(entry.index, entry.term)
+        if entry.term == replica.raft.term and replica.is_leader:
+            self._after_write.append(partial(self._events.on_lease_started, replica, entry.term))
+
+    def _postpone(self, replica: Replica, entry: Entry, proposal: Proposal | None, *, is_partly_applied: bool) -> None:
+        """Leave an entry, or the rest of a large one, to a later turn."""
+        if is_partly_applied:
+            self._has_more = True
+            self.pacing.defer(replica.range_id)
+        if proposal is not None:
+            replica.pending[entry.index] = proposal
+
+    def _absorb(self, replica: Replica, entry: Entry, command: MergeCommand) -> bool:
+        """Delete the replicas that a merge absorbs, if it will take effect.  Return False if this replica must go too."""
+        if command.lease_term == entry.term and may_absorb(replica.machine.state, command.attempt):
+            ends = self._events.on_merge(replica, self._batch, command)
+            if ends is None:
+                return False
+            self._after_write += ends
+        return True
 
     def _halt_damaged(self, replica: Replica, entry: Entry, proposal: Proposal | None, error: CorruptionError) -> None:
         replica.machine.is_damaged = True

@@ -30,7 +30,7 @@ from dsdb.storage.keys import Span
 from dsdb.store.load.key_sample import KeySample
 from dsdb.store.load.large_tables import WRITES_MIN, LargeTables, find_large, is_of_one_table
 from dsdb.store.load.load_averages import LONE_BYTES_MAX, Counters, RangeLoad
-from dsdb.store.load.range_settings import SplitLimits
+from dsdb.store.load.range_settings import RangeSettings, SplitLimits
 from dsdb.store.load.range_size import find_middle, has_rows, stored_key_from
 from dsdb.store.replica.replica import Replica
 from dsdb.store.reports.cold_ranges import ColdRanges
@@ -174,6 +174,16 @@ class LoadMonitor:
             self._shared.pop(range_id, None)
             replica.clear_load()
             return
+        self._review_sample(replica, load, settings, seconds, is_led=is_led)
+        if load.heat(settings) >= CALM:
+            self._mark_busy(range_id)
+        else:
+            self._forget_load(range_id)
+            self._calm[range_id] = now + CALM_S
+
+    def _review_sample(self, replica: Replica, load: RangeLoad, settings: RangeSettings, seconds: float, *, is_led: bool) -> None:
+        """Sample the keys of a range while it may have to be split: by load, or between a large table and others."""
+        range_id = replica.range_id
         if is_led and (len(replica.descriptor.voters) > 1 or self._context.config.machine_processes >= PROCESSES_LEAST):
             load.note_heat(settings, seconds)
             is_warm = load.heat(settings) >= SAMPLED
@@ -187,11 +197,6 @@ class LoadMonitor:
             self._keep_sample(replica, load)
         else:
             replica.sample = None
-        if load.heat(settings) >= CALM:
-            self._mark_busy(range_id)
-        else:
-            self._forget_load(range_id)
-            self._calm[range_id] = now + CALM_S
 
     def _keep_sample(self, replica: Replica, load: RangeLoad) -> None:
         if replica.sample is None:
@@ -218,7 +223,9 @@ class LoadMonitor:
         """Return the ranges led here that should be split now, those that are too large first."""
         now = self._context.clock.now()
         self._resting = {range_id: until for range_id, until in self._resting.items() if until > now}
-        found = []
+        return [*self._splits_by_size(now), *self._splits_by_load(now), *self._splits_by_table(now)]
+
+    def _splits_by_size(self, now: float) -> Iterator[SplitCandidate]:
         for range_id in sorted(self._large.difference(self._resting)):
             replica = self._ready(range_id, now)
             if replica is None:
@@ -226,7 +233,9 @@ class LoadMonitor:
             size, limit = replica.machine.applied.size_bytes, self._limits.of(replica.descriptor.span).max_bytes
             # A range that was just split is still listed until it is measured again.
             if size > limit:
-                found.append(SplitCandidate(range_id=range_id, kind=SplitKind.SIZE, reason=f"it has {size} bytes, more than {limit}"))
+                yield SplitCandidate(range_id=range_id, kind=SplitKind.SIZE, reason=f"it has {size} bytes, more than {limit}")
+
+    def _splits_by_load(self, now: float) -> Iterator[SplitCandidate]:
         for range_id in sorted(self._busy.difference(self._resting)):
             replica = self._ready(range_id, now)
             if replica is None or replica.load is None or replica.load.hot_s < LOAD_SUSTAINED_S or range_id in self._large:
@@ -238,14 +247,15 @@ class LoadMonitor:
             if is_deferred and not settings.has_own_load_limits and used_bytes < settings.load_bytes:
                 continue
             reason = f"it serves {requests:.0f} requests and {used_bytes:.0f} bytes a second"
-            found.append(SplitCandidate(range_id=range_id, kind=SplitKind.LOAD, reason=reason))
+            yield SplitCandidate(range_id=range_id, kind=SplitKind.LOAD, reason=reason)
+
+    def _splits_by_table(self, now: float) -> Iterator[SplitCandidate]:
         for range_id in sorted(self._shared.keys() - self._resting.keys()):
             replica = self._ready(range_id, now)
             if replica is None or replica.sample is None or len(replica.sample.small_writes()) < WRITES_MIN:
                 continue
             if (large := self._large_tables(replica)) is None or _table_bound(replica, large) is not None:
-                found.append(SplitCandidate(range_id=range_id, kind=SplitKind.TABLE, reason="busy tables share it with a large one"))
-        return found
+                yield SplitCandidate(range_id=range_id, kind=SplitKind.TABLE, reason="busy tables share it with a large one")
 
     def _large_tables(self, replica: Replica) -> LargeTables | None:
         """Return the large tables of a range; None if they must be measured."""
