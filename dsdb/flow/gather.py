@@ -400,14 +400,21 @@ class _StageRun:
                 raise
             if isinstance(error, CallFailed):
                 raise InternalError(str(error)) from error
-            self._reason = str(error)
-            self._gatherer.correct_cache(pieces[current], error)
-            if not isinstance(error, KvError):
-                for piece in pieces:  # the node is unreachable, so it leads none of them
-                    self._gatherer.correct_cache(piece, error)
-            self._unfinished += (
-                [piece.span for piece in pieces] if self._is_all_or_nothing else [span for span in rest.values() if not span.is_empty]
-            )
+            self._note_unfinished(pieces, current, rest, error)
+
+    def _note_unfinished(
+        self, pieces: Sequence[Piece], current: int, rest: Mapping[int, Span], error: KvError | NotSent | ReplyLost
+    ) -> None:
+        """Correct the cache of ranges after a fragment has failed at a piece, and keep the spans that must be read again."""
+        self._reason = str(error)
+        self._gatherer.correct_cache(pieces[current], error)
+        if not isinstance(error, KvError):
+            for piece in pieces:  # the node is unreachable, so it leads none of them
+                self._gatherer.correct_cache(piece, error)
+        if self._is_all_or_nothing:
+            self._unfinished += [piece.span for piece in pieces]
+        else:
+            self._unfinished += [span for span in rest.values() if not span.is_empty]
 
     async def _flush(self, held: list[pa.RecordBatch]) -> None:
         for batch in held:

@@ -569,13 +569,17 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             tag = await self._answer(result, portal.binary, portal)
             self._outbox.append(command_complete(tag))
             return
+        await self._execute_in_steps(message, portal)
+
+    async def _execute_in_steps(self, message: Execute, portal: Portal) -> None:
+        """Send the next rows of a portal that has run before, or whose client limits their number."""
         if portal.tag is None:
             await self._open_portal(message.portal, portal, message.rows_max)
             if portal.cursor is None:
                 self.queue(command_complete(portal.tag or ""))
                 return
         if portal.cursor is None and portal.has_rows:
-            self._check_not_failed(prepared)
+            self._check_not_failed(portal.prepared)
             self.queue(command_complete(f"{(portal.tag or 'SELECT').rstrip('0123456789').rstrip()} 0"))
             return
         if portal.cursor is None:

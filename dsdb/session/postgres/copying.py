@@ -92,6 +92,31 @@ async def _copy_from(connection: Connection, command: CopyCommand, is_last: bool
 
 async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, progress: Progress) -> str:
     session = connection.session
+    query = await _query_of(session, command)
+    is_binary = command.format.is_binary
+    result = await connection.run_statement(query, (), is_last=is_last)
+    async with aclosing(OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)) as rows:
+        if not result.has_rows:
+            raise SqlSyntaxError("COPY ... TO takes a query that gives rows")
+        if not command.query and rows.columns and rows.columns[0].relation:
+            progress.table_id = descriptor_id(rows.columns[0].relation)
+        writer = RowWriter(command.format, [column.name for column in rows.columns])
+        connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
+        if command.format.has_header:
+            connection.queue(copy_data(writer.header()))
+        async with aclosing(_encoded_parts(session, command.format, result, rows, writer)) as parts:
+            async for count, data in parts:
+                connection.queue_rows(_with_header(data) if is_binary and not progress.rows else data)
+                progress.rows += count
+                await connection.send()
+    if is_binary:
+        connection.queue(copy_data(TRAILER if progress.rows else HEADER + TRAILER))
+    connection.queue(COPY_DONE)
+    return f"COPY {progress.rows}"
+
+
+async def _query_of(session: Session, command: CopyCommand) -> ParsedStatement:
+    """Return the query whose rows COPY TO sends.  For a whole table, it leaves generated columns out."""
     is_only = not command.query and await session.executor.may_have_children(session.state, command.name)
     table, names = "ONLY " * is_only + command.table, ", ".join(map(quoted_name, command.columns))
     if command.query:
@@ -105,32 +130,19 @@ async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, 
         if any(column.is_generated for column in columns):
             names = ", ".join([quoted_name(column.name) for column in columns if not column.is_generated])
             found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {table}")
-    is_binary = command.format.is_binary
-    result = await connection.run_statement(found[0], (), is_last=is_last)
-    async with aclosing(OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)) as rows:
-        if not result.has_rows:
-            raise SqlSyntaxError("COPY ... TO takes a query that gives rows")
-        if not command.query and rows.columns and rows.columns[0].relation:
-            progress.table_id = descriptor_id(rows.columns[0].relation)
-        writer = RowWriter(command.format, [column.name for column in rows.columns])
-        connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
-        if command.format.has_header:
-            connection.queue(copy_data(writer.header()))
-        is_utf8 = session.state.settings.encoding is None if is_binary else command.format.encoding == "utf-8"
-        if result.batches is not None and rows.columns and is_utf8:
-            types, formats = [column.type for column in rows.columns], session.state.settings.formats
-            parts = _of_batches(result.batches, partial(copy_messages, types=types, formats=formats, writer=None if is_binary else writer))
-        else:
-            parts = _of_rows(rows, copy_row if is_binary else partial(_text_row, writer), session.limits.output_bytes)
-        async with aclosing(parts):
-            async for count, data in parts:
-                connection.queue_rows(_with_header(data) if is_binary and not progress.rows else data)
-                progress.rows += count
-                await connection.send()
-    if is_binary:
-        connection.queue(copy_data(TRAILER if progress.rows else HEADER + TRAILER))
-    connection.queue(COPY_DONE)
-    return f"COPY {progress.rows}"
+    return found[0]
+
+
+def _encoded_parts(
+    session: Session, copy_format: CopyFormat, result: Result, rows: OpenRows, writer: RowWriter
+) -> AsyncGenerator[Messages, None]:
+    """Encode the rows of COPY TO: by columns if they come as record batches and stay in UTF-8, and otherwise one by one."""
+    is_binary = copy_format.is_binary
+    is_utf8 = session.state.settings.encoding is None if is_binary else copy_format.encoding == "utf-8"
+    if result.batches is not None and rows.columns and is_utf8:
+        types, formats = [column.type for column in rows.columns], session.state.settings.formats
+        return _of_batches(result.batches, partial(copy_messages, types=types, formats=formats, writer=None if is_binary else writer))
+    return _of_rows(rows, copy_row if is_binary else partial(_text_row, writer), session.limits.output_bytes)
 
 
 async def _of_batches(

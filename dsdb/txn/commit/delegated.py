@@ -262,18 +262,28 @@ class NodeRoute(DelegatedRoute, kw_only=True):
                     part.unchanged.append((key, unchanged[key].low))
             if present:
                 part.present.extend([(key, present[key].low) for key in keys if key in present])
-        for span, since in plan.reads.spans.items():
+        if plan.reads.spans:
+            self._divide_spans()
+        if plan.locks is not None and (locked := plan.locks.keys_besides(writes)):
+            self._divide_locks(locked)
+
+    def _divide_spans(self) -> None:
+        """Give each span that was read to the part of its range, or else to the gateway."""
+        for span, since in self.plan.reads.spans.items():
             if (part := self._part_at(self._range_around(span))) is None:
                 self._remote = remote = self._remote or ReadSet()
                 remote.spans[span] = since
             else:
                 part.spans.append((span, since.low))
-        if plan.locks is not None and (locked := plan.locks.keys_besides(writes)):
-            for entry, keys in self._grouped(locked):
-                if entry is not None and entry in parts:
-                    parts[entry] = replace(parts[entry], last_locked=keys[-1])
-                else:
-                    self._unreleased += keys
+
+    def _divide_locks(self, locked: Sequence[bytes]) -> None:
+        """Let the parts release the locks of their ranges on keys that are not written.  The gateway releases the others."""
+        parts = self._parts
+        for entry, keys in self._grouped(locked):
+            if entry is not None and entry in parts:
+                parts[entry] = replace(parts[entry], last_locked=keys[-1])
+            else:
+                self._unreleased += keys
 
     def _add_speculative_reads(self) -> bool:
         """Add them to the parts (rule 65).  Return False if another node would have to validate some."""

@@ -34,6 +34,19 @@ async def refresh(sender: Sender, attempt: AttemptId, reads: ReadSet, high: Time
     Raises KvError after all ranges have answered: a Conflict if there is one.
     """
     assert not any((reads.values, reads.scans, reads.locks)), "a commit carries speculative reads, or the attempt repeats them"
+    asks = _refresh_requests(sender, attempt, reads, high)
+    if len(asks) == 1:
+        await asks[0]()
+    elif asks and (failed := [result for result in await sender.round(asks) if result is not None]):
+        raise next((error for error in failed if isinstance(error.detail, Conflict)), failed[0])
+    for packed, since in reads.packed:
+        if since.low < high:
+            await _refresh_packed(sender, attempt, packed.unpacked(), since.low, high)
+    return bool(asks or reads.packed)
+
+
+def _refresh_requests(sender: Sender, attempt: AttemptId, reads: ReadSet, high: Timestamp) -> list[Callable[[], Awaitable[None]]]:
+    """Return the calls that validate existence checks, filtered reads, and keys and spans.  They may run concurrently."""
     asks: list[Callable[[], Awaitable[None]]] = []
     if reads.present and (present := [key for key, since in reads.needed_present() if since.low < high]):
         asks.append(partial(_refresh_present, sender, attempt, sorted(present), high))
@@ -44,14 +57,7 @@ async def refresh(sender: Sender, attempt: AttemptId, reads: ReadSet, high: Time
     spans = _disjoint([(span, since.low) for span, since in reads.spans.items() if since.low < high]) if reads.spans else {}
     if keys or spans:
         asks.append(partial(_refresh_unchanged, sender, attempt, keys, spans, high))
-    if len(asks) == 1:
-        await asks[0]()
-    elif asks and (failed := [result for result in await sender.round(asks) if result is not None]):
-        raise next((error for error in failed if isinstance(error.detail, Conflict)), failed[0])
-    for packed, since in reads.packed:
-        if since.low < high:
-            await _refresh_packed(sender, attempt, packed.unpacked(), since.low, high)
-    return bool(asks or reads.packed)
+    return asks
 
 
 async def _refresh_unchanged(
