@@ -415,24 +415,35 @@ def changes(
     for engine_keys, stored in source(reader, span, reverse=False, chunk_rows=SCAN_CHUNK_ROWS):
         # Nearly always all versions are old, which one pass in C finds.
         if min(map(suffix_of, engine_keys)) < oldest_suffix:
-            conflicting: list[tuple[bytes, Intent]] = []
-            for engine_key, suffix, entry in zip(engine_keys, map(suffix_of, engine_keys), stored):
-                if newest_suffix <= suffix < oldest_suffix:
-                    yield engine_key[:-SUFFIX_BYTES], suffix_ts(suffix)
-                    return
-                if suffix == INTENT_SUFFIX and (own is None or own not in entry[:INTENT_HEAD_BYTES]):
-                    intent = decode_intent(entry)
-                    if intent.attempt_id == own:
-                        continue
-                    if (sees := is_visible(intent, high, committed)) is None:
-                        if is_conflicting(intent, high, passable):
-                            conflicting.append((engine_key[:-SUFFIX_BYTES], intent))
-                    elif sees and committed[intent.attempt_id] > low:
-                        yield engine_key[:-SUFFIX_BYTES], committed[intent.attempt_id]
-                        return
-            if conflicting:
-                raise IntentsFoundError(conflicting)
+            change = _first_change(engine_keys, stored, (newest_suffix, oldest_suffix), low, view)
+            if change is not None:
+                yield change
+                return
         yield None
+
+
+def _first_change(
+    engine_keys: Sequence[bytes], stored: Sequence[bytes], suffixes: tuple[bytes, bytes], low: Timestamp, view: View
+) -> tuple[bytes, Timestamp] | None:
+    """Search one chunk for `changes`.  suffixes: those of `view.ts` and of `low`.  Raises IntentsFoundError if it finds only intents."""
+    high, own, passable, committed, _ = astuple(view)
+    newest_suffix, oldest_suffix = suffixes
+    conflicting: list[tuple[bytes, Intent]] = []
+    for engine_key, suffix, entry in zip(engine_keys, map(suffix_of, engine_keys), stored):
+        if newest_suffix <= suffix < oldest_suffix:
+            return engine_key[:-SUFFIX_BYTES], suffix_ts(suffix)
+        if suffix == INTENT_SUFFIX and (own is None or own not in entry[:INTENT_HEAD_BYTES]):
+            intent = decode_intent(entry)
+            if intent.attempt_id == own:
+                continue
+            if (sees := is_visible(intent, high, committed)) is None:
+                if is_conflicting(intent, high, passable):
+                    conflicting.append((engine_key[:-SUFFIX_BYTES], intent))
+            elif sees and committed[intent.attempt_id] > low:
+                return engine_key[:-SUFFIX_BYTES], committed[intent.attempt_id]
+    if conflicting:
+        raise IntentsFoundError(conflicting)
+    return None
 
 
 def intents(reader: Reader, span: Span, *, at_or_below: Timestamp, limit: int) -> list[tuple[bytes, Intent]]:

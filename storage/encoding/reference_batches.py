@@ -65,11 +65,18 @@ def detach_columns(
             for row in np.flatnonzero(is_large).tolist():
                 items.setdefault(row, []).append(reference_to(columns[at].column_id, tails[at][row].as_buffer().to_pybytes()))
             found[at] = arrays[at].take(pa.array(np.arange(len(keys)), mask=is_large))
-    for at, column in enumerate(columns) if kept else ():
-        rows = [row for row, own in items.items() for item in own if item.column_id == column.column_id] if may_detach(column) else []
-        assert not rows or found[at].take(rows).null_count == len(rows), f"column {column.column_id} has a value and a reference"
+    if kept:
+        _check_value_or_reference(layout, found, items)
     datums = {row: encode_references(references) for row, own in items.items() if (references := placed(shape, keys[row], own)).items}
     return [*found, pa.array(map(datums.get, range(len(keys))), pa.binary())] if datums else found
+
+
+def _check_value_or_reference(layout: RowLayout, arrays: Sequence[pa.Array], references: Mapping[int, Sequence[Reference]]) -> None:
+    """Assert that a column is NULL in each row that has a reference for it.  references: by row."""
+    for at, column in enumerate(layout.columns):
+        if may_detach(column):
+            rows = [row for row, own in references.items() for item in own if item.column_id == column.column_id]
+            assert not rows or arrays[at].take(rows).null_count == len(rows), f"column {column.column_id} has a value and a reference"
 
 
 def encode_detached(layout: RowLayout, arrays: Sequence[pa.Array]) -> list[bytes]:

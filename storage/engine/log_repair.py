@@ -224,11 +224,16 @@ def _read_records(content: bytes, synced: int) -> _Records:
             sequence, count = _BATCH.unpack_from(head)
             first = sequence if first is None else first
             last, end = sequence + max(count, 1) - 1, at
-    sums = crc32c([content[at + KIND_AT : at + HEADER.size + length] for at, length, _, _ in unchecked])
-    for (at, _, end_before, last_before), found in zip(unchecked, sums):
+    return _before_damage(content, unchecked, _Records(first, last, end))
+
+
+def _before_damage(content: bytes, fragments: list[tuple[int, int, int, int | None]], records: _Records) -> _Records:
+    """Shorten records to those before the first fragment with a wrong checksum.  fragments: as `_read_records` lists them."""
+    sums = crc32c([content[at + KIND_AT : at + HEADER.size + length] for at, length, _, _ in fragments])
+    for (at, _, end_before, last_before), found in zip(fragments, sums):
         if masked(found) != HEADER.unpack_from(content, at)[0]:
-            return _Records(first if last_before is not None else None, last_before, end_before)
-    return _Records(first, last, end)
+            return _Records(records.first if last_before is not None else None, last_before, end_before)
+    return records
 
 
 def repair_log(directory: Path) -> int:

@@ -451,10 +451,7 @@ class Blocks:
         if entry.runs and _has_dictionaries(only := _only_run(entry), [each for each in target if each.column_id in dictionaries]):
             entry = only
         if entry.runs:
-            order = pa.array(self._order(entry))
-            of_runs = zip(*[self.columns(run, target, defaults, as_narrow=as_narrow) for run in entry.runs])
-            merged = [(pa.concat_arrays(pieces) if len(pieces) > 1 else pieces[0]).take(order) for pieces in of_runs]
-            merged = [array.dictionary_encode() if column.column_id in dictionaries else array for column, array in zip(target, merged)]
+            merged = self._columns_of_runs(entry, target, defaults, dictionaries, as_narrow=as_narrow)
             return list(map(replaced, merged, patches)) if patches else merged
         zones = [_zones_of(entry, column.column_id) for column in target]
         chunks = self.chunks(entry, [zone.slot for found in zones for zone in found])
@@ -471,6 +468,21 @@ class Blocks:
                     array = as_narrow_type(array)
                 arrays.append(array if values is None else replaced(array, values))
         return arrays
+
+    def _columns_of_runs(
+        self,
+        entry: BlockEntry,
+        target: Sequence[LayoutColumn],
+        defaults: Mapping[int, Datum],
+        dictionaries: frozenset[int],
+        *,
+        as_narrow: bool,
+    ) -> list[pa.Array]:
+        """Return columns of a block that consists of runs, merged in the order of their keys."""
+        order = pa.array(self._order(entry))
+        of_runs = zip(*[self.columns(run, target, defaults, as_narrow=as_narrow) for run in entry.runs])
+        merged = [(pa.concat_arrays(pieces) if len(pieces) > 1 else pieces[0]).take(order) for pieces in of_runs]
+        return [array.dictionary_encode() if column.column_id in dictionaries else array for column, array in zip(target, merged)]
 
     # ---- Rows ----
 

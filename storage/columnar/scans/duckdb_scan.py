@@ -222,10 +222,7 @@ def _combine(
     blocks: Blocks, request: Request, found: Sequence[Region], seen: Sequence[tuple[int, pa.Array | None]], *, is_whole: bool
 ) -> SpanRows:
     """Combine the regions of a span.  The result is cached if all regions are cached, and the bounds excluded no block."""
-    selected = None
-    if any(mask is not None for _, mask in seen):
-        all_seen = pa.repeat(pa.scalar(True), max(rows for rows, _ in seen))
-        selected = pa.chunked_array([all_seen.slice(0, rows) if mask is None else mask for rows, mask in seen])
+    selected = _selection(seen)
     entries = [region.entry for region in found if region.entry is not None and region.entry.rows]
     rows = SpanRows([region for region in found if region.row_count], selected, dictionaries_of(entries), None, _NO_EXTENTS)
     cache = blocks.scan_cache
@@ -240,6 +237,14 @@ def _combine(
     rows = replace(rows, cover=cover, extents=extents)
     cache.keep_span(request.span, rows, cover, sum(merged_bytes(*region.over) for region in found))
     return rows
+
+
+def _selection(seen: Sequence[tuple[int, pa.Array | None]]) -> pa.ChunkedArray | None:
+    """Join the masks of regions, each given with its number of rows; None if all rows are visible."""
+    if all(mask is None for _, mask in seen):
+        return None
+    all_seen = pa.repeat(pa.scalar(True), max(rows for rows, _ in seen))
+    return pa.chunked_array([all_seen.slice(0, rows) if mask is None else mask for rows, mask in seen])
 
 
 def _portions(found: Sequence[Region]) -> Iterator[Sequence[Region]]:
@@ -340,6 +345,10 @@ class _TableBuilder:
                     yield sum(sizes) - reported
                     reported = sum(sizes)
             yield sum(sizes) - reported
+        self._keep_built(places, pieces, sizes, over_sizes)
+
+    def _keep_built(self, places: Sequence[int], pieces: Sequence[list[pa.Array]], sizes: Sequence[int], over_sizes: Sequence[int]) -> None:
+        """Join the pieces of each new column, and cache it if the rows of the span are cached."""
         bases = [
             id(region.decoded) if _is_overlaid(region) else block_identity(region.entry)
             for region in self._rows.regions

@@ -158,6 +158,15 @@ def _block_and_gap(blocks: Blocks, entry: BlockEntry | None, request: Request) -
     if kept is not None:
         yield from kept if is_wanted else map(without_block, kept)
         return
+    yield from _merge_and_keep(blocks, entry, request, segment, is_wanted=is_wanted)
+
+
+def _merge_and_keep(
+    blocks: Blocks, entry: BlockEntry | None, request: Request, segment: Segment, *, is_wanted: bool
+) -> Iterator[Region | None]:
+    """Yield the regions of a segment that the cache lacks, and cache them if later scans would find the same."""
+    cache, ts = blocks.scan_cache, request.view.ts
+    assert cache is not None, "the segment is one of its own"
     may_keep, picker, rows, size_bytes = is_wanted and (entry is None or entry.max_ts <= ts), VersionPicker(request.view), 0, 0
     made: list[Region] = []
     for region in _merge(blocks, entry, request, picker):
