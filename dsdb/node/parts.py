@@ -48,9 +48,8 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.large_imports import deferrable_imports
 from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
-from dsdb.node.cluster.joining import keep_catalog_lease
 from dsdb.node.cluster.cluster_view import NodeClusterView
-from dsdb.node.cluster.joining import Membership, absent_nodes, ask_to_renew, outdated_nodes
+from dsdb.node.cluster.joining import Membership, absent_nodes, ask_to_renew, keep_catalog_lease, outdated_nodes
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import RangeDescriptions

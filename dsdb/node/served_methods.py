@@ -22,7 +22,7 @@ from dsdb.node.node_locks import BUSY_TABLES, LOCKS_GRANTED, SESSION_LOCKS, serv
 from dsdb.node.parts import NodeParts
 from dsdb.node.sequences import SEQUENCE
 from dsdb.node.store_ports import FRAME, SNAPSHOT, SnapshotInstalled
-from dsdb.oracle import ISSUE, IssueReply, IssueRequest, Issuer
+from dsdb.oracle import ISSUE, Issuer, IssueReply, IssueRequest
 from dsdb.ranges import CHANGES_CALL, KV_CALL
 from dsdb.rpc import Declined, Registry
 from dsdb.store.requests.read_ahead import ReadAheadServer

@@ -11,13 +11,13 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import MAGIC_BYTES, FrameReader
 from dsdb.protocol.messages import SESSION_STREAM, Hello, decode_client_message, encode_message
 from dsdb.protocol.postgres.messages import Startup, decode_first, error_response, is_postgres
-from dsdb.session.overload import Tenant
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import ANYBODY, Client
 from dsdb.session.native.answer import error_message
 from dsdb.session.native.connection import NativeConnection
 from dsdb.session.native.handshake import NativeHandshake
+from dsdb.session.overload import Tenant
 from dsdb.session.server import SessionServer
 from dsdb.sql.errors import InternalError, ProtocolViolationError, SqlConnectionError, SqlError, TooManyConnectionsError
 
