@@ -17,6 +17,8 @@ import threading
 from contextlib import suppress
 from typing import IO
 
+from dsdb.low_level import Optimisation, is_usable
+
 PAUSE_S = 0.1
 """Pause between two steps of freeing."""
 STEP_BYTES_MIN, STEP_PART = 2 << 20, 128
@@ -28,7 +30,8 @@ FREE_BYTES_MIN = 4 << 30
 _BEGIN_WRITING = 2
 """SYNC_FILE_RANGE_WRITE."""
 
-_sync_file_range = getattr(ctypes.CDLL(None), "sync_file_range", None) if sys.platform == "linux" else None
+_IS_PACED = sys.platform == "linux" and is_usable(Optimisation.FILE_PACING, lambda: ctypes.CDLL(None).sync_file_range)
+_sync_file_range = ctypes.CDLL(None).sync_file_range if _IS_PACED else None
 
 
 def begin_writing(file: IO[bytes], begin: int, end: int) -> None:
@@ -106,7 +109,7 @@ def _schedule_steps(deleted: DeletedFiles) -> None:
 
 
 def _has_room(file: IO[bytes], waiting_bytes: int) -> bool:
-    if sys.platform != "linux":
+    if sys.platform != "linux" or not _IS_PACED:
         return False
     disk = os.fstatvfs(file.fileno())
     return disk.f_bavail * disk.f_frsize >= max(FREE_BYTES_MIN, waiting_bytes)

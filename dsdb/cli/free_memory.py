@@ -21,6 +21,7 @@ import trio
 
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.memory import resident_bytes
+from dsdb.low_level import Optimisation, is_allowed
 
 LOOK_S = 1.0
 GROWTH_BYTES = 128 << 20
@@ -51,8 +52,10 @@ def release_free_memory() -> None:
 
 
 def _gnu_library() -> ctypes.CDLL | None:
-    """Return the C library if it is GNU's.  Only that one has `malloc_trim` and arenas."""
-    return library if sys.platform == "linux" and hasattr(library := ctypes.CDLL(None), "malloc_trim") else None
+    """Return the C library if it may be tuned.  Only GNU's has `malloc_trim` and arenas."""
+    if sys.platform != "linux" or not is_allowed(Optimisation.MALLOC_TUNING):
+        return None
+    return library if hasattr(library := ctypes.CDLL(None), "malloc_trim") else None
 
 
 async def release_after_growth(

@@ -46,6 +46,7 @@ from dsdb.env.huge_pages import collapse_while_busy
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
 from dsdb.large_imports import import_without_collections
+from dsdb.low_level import disabled
 from dsdb.node.cluster.founding import WAITS
 from dsdb.node.damaged_store import StoreDamagedError
 from dsdb.node.http.access import checked_origin
@@ -362,6 +363,8 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
     has_crashed = open_log(config.store, level=settings.log_level, format=settings.log_format, to_stderr=settings.log_stderr)
     if member is not None:
         end_with_supervisor(lambda: _leave(0))
+    if names := sorted(disabled()):
+        log.info("DSDB_DISABLE switches off: %s", ", ".join(names))
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     limit_arenas(config.cores)
     pa.set_cpu_count(config.cores)  # Arrow knows neither quotas nor the other processes

@@ -20,7 +20,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator
 from functools import partial
 
-from dsdb.env.frozen_objects import FrozenObjects, has_known_links, thaw
+from dsdb.env.frozen_objects import FrozenObjects, can_thaw, thaw
 
 STEP_OBJECTS = 1_000
 """A step takes a millisecond or two."""
@@ -45,7 +45,7 @@ class CyclePass:
 
     def steps(self, roots: list[object]) -> Iterator[None]:
         """Run the pass, and yield after each step.  A step may freeze all objects, so collect the young ones before it."""
-        if not has_known_links():
+        if not can_thaw():
             gc.unfreeze()
             self.freed = gc.collect()
             gc.freeze()

@@ -21,20 +21,13 @@ from itertools import chain, compress, filterfalse, islice, repeat, takewhile, t
 from operator import add, and_, call, is_not, ne
 from types import FunctionType, ModuleType
 
+from dsdb.env.memory import LongLived
+from dsdb.low_level import Optimisation, is_usable
+
 _HEADER_BYTES = 2 * ctypes.sizeof(ctypes.c_void_p)
 """The collector's header lies before an object.  Its first word links to the next header."""
 _LINK_FLAGS = 0b11
 _CLASSES_MAX = 1_024
-
-# A call of this type keeps the GIL.
-_untrack = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyObject_GC_UnTrack", ctypes.pythonapi))
-_track = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyObject_GC_Track", ctypes.pythonapi))
-
-
-class LongLived:
-    """A base for the parts of a node that cached values refer to.  Through one of them, `thaw_parts` would reach the whole node."""
-
-
 _SHARED = (type, ModuleType, Enum, LongLived)
 
 
@@ -48,7 +41,7 @@ class _Cycle:
 
 
 class FrozenObjects:
-    """Freezes all objects, and hands out those that have not been thawed since.  Requires `has_known_links`."""
+    """Freezes all objects, and hands out those that have not been thawed since.  Requires `can_thaw`."""
 
     def __init__(self) -> None:
         self._markers = first, last = _Marker(), _Marker()
@@ -83,6 +76,12 @@ class FrozenObjects:
         return taken
 
 
+@cache
+def can_thaw() -> bool:
+    """Tell whether this process may thaw single objects.  Otherwise a pass collects the whole heap in one pause."""
+    return is_usable(Optimisation.INCREMENTAL_GC, has_known_links)
+
+
 def has_known_links() -> bool:
     """Tell whether this interpreter links objects as expected.  One without a GIL does not."""
     first: list[object] = []
@@ -103,6 +102,8 @@ def thaw_parts(value: object, count_max: int, skipped: tuple[type, ...] = ()) ->
 
     skipped: the classes of further objects that stay frozen, with all that only they lead to.
     """
+    if not can_thaw():
+        return 0
     found: dict[int, object] = {}
     level: Iterable[object] = [value]
     is_entered = _entering(skipped)
@@ -131,10 +132,16 @@ def _calling(*functions: Callable[[], object]) -> Iterator[object]:
     return map(call, functions)
 
 
+@cache
+def _c_function(name: str) -> Callable[[int], None]:
+    """Return a function of CPython that takes an address.  A call keeps the GIL."""
+    return ctypes.PYFUNCTYPE(None, ctypes.c_void_p)((name, ctypes.pythonapi))
+
+
 def _thawing(addresses: Iterator[int]) -> Iterator[object]:
     """Return an iterator that thaws one object for each item.  The items mean nothing."""
     untracked, tracked = tee(addresses)
-    return map(is_not, map(_untrack, untracked), map(_track, tracked))
+    return map(is_not, map(_c_function("PyObject_GC_UnTrack"), untracked), map(_c_function("PyObject_GC_Track"), tracked))
 
 
 def _successors(marker: object) -> Iterator[int]:

@@ -26,7 +26,7 @@ import trio
 
 from dsdb.env import beats
 from dsdb.env.frozen_cycles import CyclePass
-from dsdb.env.frozen_objects import thaw_parts
+from dsdb.env.frozen_objects import can_thaw, thaw_parts
 
 log = logging.getLogger("dsdb.node")
 
@@ -111,6 +111,7 @@ class GarbageCollector:
         def cached_blocks() -> float:
             return cached_bytes() / CACHED_BYTES_PER_BLOCK + cached_objects()
 
+        can_thaw()  # its check must not run within a collection, and should warn at the start
         thresholds = gc.get_threshold()
         gc.freeze()
         gc.set_threshold(*THRESHOLDS)

@@ -20,6 +20,7 @@ from pathlib import Path
 import trio
 
 from dsdb.env.beats import sleep_to_beat
+from dsdb.low_level import Optimisation, is_usable
 
 SETTINGS = Path("/sys/kernel/mm/transparent_hugepage")
 MAPS_FILE = Path("/proc/self/maps")
@@ -42,7 +43,8 @@ async def collapse_while_busy(must_wait: Callable[[], bool] = lambda: False) -> 
 
     must_wait: whether long work already delays statements.  A step can take 30 ms then.
     """
-    is_offered, due_s = has_huge_pages(), time.process_time() + FIRST_WORK_S
+    is_offered = has_huge_pages() and is_usable(Optimisation.HUGE_PAGES, lambda: _libc().madvise and _libc().mincore)
+    due_s = time.process_time() + FIRST_WORK_S
     while is_offered:
         while time.process_time() < due_s:
             await sleep_to_beat(LOOK_S)

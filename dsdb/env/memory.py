@@ -25,3 +25,7 @@ def resident_bytes() -> int | None:
         return int(PAGES_FILE.read_bytes().split()[1]) * os.sysconf("SC_PAGE_SIZE") if sys.platform == "linux" else None
     except OSError:
         return None  # /proc is not mounted, or the process has too many open files
+
+
+class LongLived:
+    """A base for the parts of a node that cached values refer to.  Through one, `frozen_objects.thaw_parts` would reach the whole node."""

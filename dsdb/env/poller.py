@@ -21,6 +21,7 @@ Invariants:
 import contextlib
 import ctypes
 import errno
+import functools
 import heapq
 import itertools
 import logging
@@ -42,6 +43,7 @@ from trio.lowlevel import current_task, reschedule
 
 from dsdb.env.pending import WAKING, Pending, wait_message
 from dsdb.env.thread_gate import ThreadGate
+from dsdb.low_level import Optimisation, is_allowed, is_usable
 from dsdb.scheduler import CURRENT, Scheduler
 
 log = logging.getLogger("dsdb.env")
@@ -53,9 +55,6 @@ _READING = _IN | _PEER_CLOSED | _EDGES
 
 _COUNTER_BYTES = 8
 """An event file holds one counter of this size."""
-if hasattr(os, "eventfd"):
-    _EVENTFD_WRITE = ctypes.PyDLL(None).eventfd_write
-    _EVENTFD_WRITE.argtypes = (ctypes.c_int, ctypes.c_uint64)
 
 RECEIVE_BYTES = 64 * 1024
 """Maximum bytes read from a socket per call.  Above 128 KiB the allocator maps and unmaps pages for each call, which costs five times as
@@ -91,8 +90,8 @@ _CURRENT = _Current()
 
 
 def install_poller() -> "Poller | None":
-    """Give the current event loop a poller, which sockets use if they are opened afterwards.  Return None if trio does not use epoll."""
-    if sys.platform != "linux":
+    """Give the current event loop a poller, which sockets use if they are opened afterwards.  Return None if it cannot have one."""
+    if sys.platform != "linux" or not is_allowed(Optimisation.POLLER):
         return None
     try:
         attrgetter(*_PRIVATE_NAMES)(_INTERNALS.GLOBAL_RUN_CONTEXT)
@@ -118,13 +117,17 @@ def current_poller() -> "Poller | None":
     return _CURRENT.poller
 
 
-def _signal_event(file: int) -> None:
-    """Write to an event file, without releasing the GIL.
+@functools.cache
+def _event_writer() -> Callable[[int, int], int]:
+    """Return the C library's `eventfd_write`, which keeps the GIL, or else a function that only reports a failure.
 
-    `os.eventfd_write` releases it.  The event loop then takes it, and the thread must wait for it before it can wait for its next job.
+    `os.eventfd_write` releases the GIL.  The loop then takes it, and the thread must wait for it before it can wait for its next job.
     """
-    if _EVENTFD_WRITE(file, 1) != 0:
-        os.write(file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
+    library = ctypes.PyDLL(None)
+    if not is_usable(Optimisation.FAST_WAKEUPS, lambda: library.eventfd_write):
+        return lambda file, count: -1
+    library.eventfd_write.argtypes = (ctypes.c_int, ctypes.c_uint64)
+    return library.eventfd_write
 
 
 def stream_error(error: OSError) -> Exception:
@@ -230,6 +233,7 @@ class Poller:
         """By which threads wake the loop.  Each write is an edge, so it is never read."""
         if sys.platform == "linux" and hasattr(os, "eventfd"):
             self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+            self._write_event = _event_writer()
             epoll.register(self._event_file, _IN | _EDGES)
 
     def thread_entry(self) -> Callable[[Callable[[], None]], None]:
@@ -238,7 +242,8 @@ class Poller:
 
     def _call_from_thread(self, call: Callable[[], None]) -> None:
         self._from_threads.append(call)
-        _signal_event(self._event_file)
+        if self._write_event(self._event_file, 1) != 0:
+            os.write(self._event_file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
 
     def send_now(self) -> None:
         """Send all buffered bytes.  Call it before anything that blocks the loop."""

@@ -15,12 +15,14 @@ Invariants:
 
 import contextlib
 import ctypes
+import functools
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
+from dsdb.low_level import Optimisation, is_usable
 from dsdb.scheduler import SLICE_S, Pause
 
 T = TypeVar("T")
@@ -28,15 +30,31 @@ T = TypeVar("T")
 _TOOL_ID = 4
 """An id of `sys.monitoring` that Python reserves for no tool."""
 
-_thread_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
-_suspend_hooks = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_EnterTracing", ctypes.pythonapi))
-_resume_hooks = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_LeaveTracing", ctypes.pythonapi))
+
+class _CApi(NamedTuple):
+    """The functions of CPython that the gate needs.  They name a thread by the address of its state."""
+
+    thread_state: Callable[[], int]
+    suspend_hooks: Callable[[int], None]
+    resume_hooks: Callable[[int], None]
+
+
+@functools.cache
+def _c_api() -> _CApi:
+    """Raises AttributeError if this interpreter lacks a function."""
+    return _CApi(
+        ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi)),
+        ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_EnterTracing", ctypes.pythonapi)),
+        ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_LeaveTracing", ctypes.pythonapi)),
+    )
 
 
 class ThreadGate:
     """One for each event loop that has a poller."""
 
     def __init__(self) -> None:
+        self._api = _c_api() if is_usable(Optimisation.THREAD_GATE, _c_api) else None
+        """None: threads never pause."""
         self.is_closed = False
         self._closing = threading.Lock()
         """A new one for each closing, held until the opening."""
@@ -55,7 +73,7 @@ class ThreadGate:
             now = time.perf_counter()
             for state in [state for state, until in self.computing.items() if until <= now]:
                 del self.computing[state]
-                _resume_hooks(state)
+                _c_api().resume_hooks(state)
                 if sys.version_info >= (3, 12):
                     _instrument(self._threads[state])
 
@@ -73,7 +91,9 @@ class ThreadGate:
 
     def run(self, compute: Callable[[], T], pause: Pause) -> T:
         """Call a function in this thread, which is not the loop's."""
-        state, has_begun = _thread_state(), False
+        if (api := self._api) is None:
+            return compute()
+        state, has_begun = api.thread_state(), False
 
         def hook(_frame: object, event: str, _argument: object) -> None:
             nonlocal has_begun
@@ -81,7 +101,7 @@ class ThreadGate:
             if event != "call":
                 slice_s = 0.0 if has_begun and pause(self.wait_open, len(self._threads)) else SLICE_S
                 with self._lock:
-                    _suspend_hooks(state)
+                    api.suspend_hooks(state)
                     has_begun, self.computing[state] = True, time.perf_counter() + slice_s
 
         with self._lock:
@@ -92,7 +112,7 @@ class ThreadGate:
         finally:
             with self._lock:
                 if self.computing.pop(state, None) is not None:
-                    _resume_hooks(state)
+                    api.resume_hooks(state)
                 del self._threads[state]
 
 

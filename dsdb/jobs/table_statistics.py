@@ -32,7 +32,7 @@ import trio
 
 from dsdb.env import Clock, Offload
 from dsdb.env.beats import sleep_to_beat
-from dsdb.env.frozen_objects import LongLived
+from dsdb.env.memory import LongLived
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId

@@ -7,7 +7,6 @@ libraries such as Alembic do for PostgreSQL also works here.
 import datetime
 import decimal
 import json
-import warnings
 from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from types import ModuleType
@@ -23,9 +22,11 @@ from sqlalchemy.engine import URL, Engine
 from sqlalchemy.engine.interfaces import ExceptionContext, IsolationLevel
 from sqlalchemy.engine.processors import to_decimal_processor_factory, to_float
 from sqlalchemy.exc import ArgumentError
+from sqlalchemy.sql.compiler import SQLCompiler
 
 import dsdb
 from dsdb.driver.connection import Connection, connect
+from dsdb.low_level import Optimisation, is_usable
 from dsdb.sql.types.builtin.hstore import HSTORE, hstore_of
 from dsdb.sql.types.builtin.vectors import VectorType
 from dsdb.sql.types.ranges.values import EMPTY, Multirange, Range
@@ -74,8 +75,23 @@ class _Interval(INTERVAL):
         return lambda value: f"INTERVAL '{value.days} days {value.seconds}.{value.microseconds:06} seconds'"
 
 
-class DsdbExecutionContext(PGExecutionContext):
-    """The execution of one statement.
+class _PlainContext(PGExecutionContext):
+    """The execution of one statement, by public methods of SQLAlchemy."""
+
+    def get_result_processor(self, type_: Any, colname: str, coltype: Any) -> Any:
+        """Return the conversion of a column's values.  HSTORE and the types of pgvector's package expect text, not the driver's values."""
+        process = super().get_result_processor(type_, colname, coltype)
+        own = DEFINITIONS.get(coltype)
+        if process is not None and coltype == HSTORE.name:
+            return lambda pairs: process(None if pairs is None else hstore_of(pairs))
+        if process is None or not isinstance(own, VectorType):
+            return process
+        write = own.writer(SqlType(own.name))
+        return lambda items: process(None if items is None else write(own.packed(items)))
+
+
+class DsdbExecutionContext(_PlainContext):
+    """Also converts the parameters of many rows by column.
 
     `pandas.DataFrame.to_sql` and `connection.execute(insert(table), rows)` use this.
 
@@ -106,6 +122,12 @@ class DsdbExecutionContext(PGExecutionContext):
         return context
 
 
+def _has_private_names() -> bool:
+    """Say whether this release of SQLAlchemy has the private names that `DsdbExecutionContext` uses."""
+    compiler_names = ("_insertmanyvalues", "_bind_processors")
+    return hasattr(PGExecutionContext, "_init_compiled") and all(hasattr(SQLCompiler, name) for name in compiler_names)
+
+
 def _is_plain(compiled: Any) -> bool:
     """Return whether the parameters of a statement are just the values of a row, without defaults that Python computes."""
     is_computed = compiled.insert_prefetch or compiled.update_prefetch or compiled.literal_execute_params or compiled.post_compile_params
@@ -124,19 +146,6 @@ def _rows(compiled: Any, parameters: Sequence[Mapping[str, Any]]) -> list[tuple[
         convert = converters.get(name)
         columns.append(column if convert is None else list(map(convert, column)))
     return list(zip(*columns)) or None
-
-
-class _Context(DsdbExecutionContext):
-    def get_result_processor(self, type_: Any, colname: str, coltype: Any) -> Any:
-        """Return the conversion of a column's values.  HSTORE and the types of pgvector's package expect text, not the driver's values."""
-        process = super().get_result_processor(type_, colname, coltype)
-        own = DEFINITIONS.get(coltype)
-        if process is not None and coltype == HSTORE.name:
-            return lambda pairs: process(None if pairs is None else hstore_of(pairs))
-        if process is None or not isinstance(own, VectorType):
-            return process
-        write = own.writer(SqlType(own.name))
-        return lambda items: process(None if items is None else write(own.packed(items)))
 
 
 def _for_driver(value: Any) -> Any:
@@ -182,7 +191,7 @@ class DsdbDialect(PGDialect):
 
     driver = "dsdb"
     default_paramstyle = "qmark"
-    execution_ctx_cls = _Context
+    execution_ctx_cls: type[PGExecutionContext] = DsdbExecutionContext
     supports_statement_cache = True
     supports_native_json_deserialization = True
     colspecs = {  # noqa: RUF012 (SQLAlchemy declares it for instances)
@@ -196,8 +205,8 @@ class DsdbDialect(PGDialect):
     }
 
     def __init__(self, **options: Any) -> None:
-        if not hasattr(PGExecutionContext, "_init_compiled"):
-            warnings.warn("dsdb's fast path for inserts of many rows does not work with this version of SQLAlchemy", stacklevel=2)
+        if not is_usable(Optimisation.SQLALCHEMY_BATCHES, _has_private_names):
+            self.execution_ctx_cls = _PlainContext
         super().__init__(**options)  # type: ignore[no-untyped-call]
         loads = self._json_deserializer
         if loads is not None:

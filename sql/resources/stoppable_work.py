@@ -17,6 +17,8 @@ from collections.abc import Callable
 from types import FrameType
 from typing import TypeVar
 
+from dsdb.low_level import Optimisation, is_usable
+
 T = TypeVar("T")
 
 RETRY_S = 0.01
@@ -33,6 +35,8 @@ _UNSAFE_MODULES = (
     "dsdb.sql.resources.memory_budget",
 )
 """Modules whose code changes shared state in several steps."""
+_CAN_INTERRUPT = is_usable(Optimisation.THREAD_INTERRUPTS, lambda: ctypes.pythonapi.PyThreadState_SetAsyncExc)
+"""Otherwise a function that has begun runs to its end, and its statement does not wait for it."""
 _reading_frames = threading.Lock()
 
 
@@ -69,7 +73,7 @@ class StoppableWork:
     def stop(self) -> None:
         """Make the function end soon, or never begin.  Return at once."""
         was_stopped, self._is_stopped = self._is_stopped, True
-        if self._thread is not None and not was_stopped:
+        if _CAN_INTERRUPT and self._thread is not None and not was_stopped:
             threading.Thread(target=self._insist, name="dsdb-stop-work", daemon=True).start()
 
     def _insist(self) -> None:
@@ -89,6 +93,8 @@ class StoppableWork:
 
 
 def _innermost_frame(thread: int) -> FrameType | None:
+    if sys.version_info >= (3, 12):
+        return sys._current_frames().get(thread)
     # Python 3.11 reads the frames under a lock, and can deadlock if the garbage collector runs meanwhile.
     with _reading_frames:
         collects = gc.isenabled()

@@ -1,6 +1,8 @@
 """Checks of the garbage collector.  Each needs a process of its own: `python -m tests.env.heaps NAME`."""
 
 import gc
+import io
+import logging
 import random
 import sys
 import threading
@@ -13,7 +15,7 @@ from typing import Any
 import trio
 import trio.testing
 
-from dsdb.env import frozen_cycles, garbage_collector
+from dsdb.env import frozen_objects, garbage_collector
 from dsdb.env.frozen_cycles import STEP_OBJECTS, CyclePass
 from dsdb.env.frozen_objects import FrozenObjects, has_known_links
 from dsdb.env.garbage_collector import PASS_INTERVAL_S, THRESHOLDS, GarbageCollector
@@ -216,12 +218,14 @@ def listing_ends_if_other_code_collects_the_frozen_objects() -> None:
 
 
 def an_unknown_interpreter_collects_all_at_once() -> None:
-    vars(frozen_cycles)["has_known_links"] = lambda: False
+    vars(frozen_objects)["has_known_links"] = lambda: False
+    logging.basicConfig(stream=(logged := io.StringIO()))
     root = tree()
     gc.freeze()
     del root
     assert not list(CyclePass().steps([]))
     assert Thing.alive == 0
+    assert "incremental_gc does not work" in logged.getvalue()
 
 
 CHECKS = {

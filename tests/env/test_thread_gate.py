@@ -122,7 +122,7 @@ def test_a_pause_does_not_show_the_garbage_collector_the_stale_stack_of_a_genera
     def resume_at_a_closed_gate():
         # No event lies between the closing and the generator.
         state, _ = gate.computing.popitem()
-        _, found = thread_gate._resume_hooks(state), [*generator]
+        _, found = thread_gate._c_api().resume_hooks(state), [*generator]
         return found[0]
 
     generator = resumed()

@@ -89,6 +89,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.timeline",), "all layers mark what a statement waits for"),
     (("dsdb.chance",), "random numbers apart from those of the program"),
     (("dsdb.sqlglot_copy", "dsdb.large_imports"), "these load the modules of sqlglot and of a node"),
+    (("dsdb.low_level",), "the switches of optimisations, which all layers read"),
 )
 """Layers from top to bottom, with reasons.  A module imports lower layers only, and no other room of its own layer."""
 

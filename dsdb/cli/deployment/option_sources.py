@@ -20,6 +20,7 @@ import click
 from click.core import ParameterSource
 
 from dsdb.cli.certs_option import VARIABLES
+from dsdb.low_level import VARIABLE as DISABLE_VARIABLE
 
 PREFIX = "DSDB_"
 CLIENT_VARIABLES = (*VARIABLES, "DSDB_URL", "DSDB_PASSWORD", "DSDB_EDITOR", "DSDB_PAGER", "DSDB_HISTORY")
@@ -113,7 +114,7 @@ class ConfiguredCommand(click.Command):
         ctx.default_map, ctx.meta[_FILE] = defaults, path
 
     def _warn_of_unknown_variables(self) -> None:
-        known = [str(option.envvar) for option in self.params]
+        known = [*(str(option.envvar) for option in self.params), DISABLE_VARIABLE]
         for name in sorted(os.environ):
             if name.startswith(PREFIX) and name not in (*known, *CLIENT_VARIABLES) and not _OF_KUBERNETES.fullmatch(name):
                 hint = _did_you_mean(name.removeprefix(PREFIX), [one.removeprefix(PREFIX) for one in known], PREFIX)

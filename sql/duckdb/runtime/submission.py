@@ -23,6 +23,7 @@ from typing import NamedTuple, TypeAlias
 import duckdb
 import pyarrow as pa
 
+from dsdb.low_level import Optimisation, is_allowed
 from dsdb.sql.duckdb.runtime.duckdb_errors import DuckdbFaultError
 
 log = logging.getLogger("dsdb.flow")
@@ -50,6 +51,8 @@ Submit: TypeAlias = Callable[[duckdb.DuckDBPyConnection, str, Mapping[str, pa.Ta
 
 def choose_submit(connection: duckdb.DuckDBPyConnection) -> Submit:
     """Return the private way to submit queries if it answers a small one rightly, and else the public way.  Blocks."""
+    if not is_allowed(Optimisation.DUCKDB_SUBMISSION):
+        return _submit_publicly
     try:
         with _submit_privately(connection, "SELECT k + 1 FROM input", {"input": pa.table({"k": [1, 2, 3]})}) as query:
             types = list(map(str, query.types()))
