@@ -45,7 +45,7 @@ from dsdb.errors import (
     UnknownOutcome,
     Warning,
 )
-from dsdb.large_imports import defer_imports, import_without_collections
+from dsdb.large_imports import defer_imports
 
 if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection
@@ -81,7 +81,6 @@ def connect(
     row_factory is one of `dsdb.rows`; discover_nodes=True also uses the nodes that the URL does not name; dialect="duckdb" reads its SQL.
     """
     defer_imports()
-    import_without_collections("dsdb.driver.connection")
     from dsdb.driver.connection import connect_to
     from dsdb.driver.io import BLOCKING
     from dsdb.driver.target import parse_target

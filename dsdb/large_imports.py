@@ -7,7 +7,11 @@ These are plain imports until `defer_imports` is called.  From then on each name
 puts the real object in its place.  A stand-in supports calls, attributes, items, `in`, `isinstance` and annotations (a house rule).
 Likewise, `deferrable_pattern` compiles a regular expression at its first use.
 
+An import statement calls the `__import__` of its frame's builtins.  So `defer_imports` gives dsdb's folders a loader that runs the top
+level of each module with a copy of the builtins, and the block replaces `__import__` in that copy.
+
 Invariants:
+- The program's builtins and import hooks never change.  In a module that another loader runs, the block has plain imports.
 - A server defers nothing.  So no client waits for an import, and the node keeps running while pip replaces its files.
 - No other module relies on the effects of importing a deferred one, such as the definition of an overload.
 - Only one thread at a time imports deferred modules, and the process neither forks nor exits meanwhile.
@@ -25,7 +29,8 @@ import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from types import ModuleType, SimpleNamespace
+from importlib import machinery
+from types import CodeType, FunctionType, ModuleType, SimpleNamespace
 from typing import Any, AnyStr, cast
 
 REST_S = 0.002
@@ -33,19 +38,21 @@ REST_S = 0.002
 
 _importing = threading.RLock()
 """Held while a stand-in imports its module.  Two threads that enter a package by different modules could deadlock."""
-_replacing = threading.Lock()
-"""Held while `__import__` is replaced."""
+_IS_COPY = "__dsdb_copy__"
+"""The key that marks a module's own copy of the builtins."""
 _is_deferring = False
 _unresolved: deque["_StandIn"] = deque()
 """All stand-ins, until the thread in the background takes them."""
 
 if hasattr(os, "register_at_fork"):
-    for _lock in (_replacing, _importing):
-        os.register_at_fork(before=_lock.acquire, after_in_parent=_lock.release, after_in_child=_lock.release)
+    os.register_at_fork(before=_importing.acquire, after_in_parent=_importing.release, after_in_child=_importing.release)
 
 
 def import_without_collections(name: str) -> ModuleType:
-    """Import a module.  Imports make objects that stay: collections among them find nothing, and would take a fifth of the time."""
+    """Import a module.  Imports make objects that stay: collections among them find nothing, and would take a fifth of the time.
+
+    Only for the processes of dsdb's commands, because it pauses the garbage collector.
+    """
     if _is_imported(name):
         return sys.modules[name]
     was_enabled, modules = gc.isenabled(), len(sys.modules)
@@ -62,30 +69,65 @@ def import_without_collections(name: str) -> ModuleType:
             gc.enable()
 
 
+@functools.cache
 def defer_imports() -> None:
     """Make the modules that are imported from now on defer what they can."""
+    from dsdb.low_level import Optimisation, is_usable  # here, because `dsdb --help` does not need it
+
     global _is_deferring
-    _is_deferring = True
+    # An archive or a frozen program has finders of its own.
+    _is_deferring = is_usable(Optimisation.DEFERRED_IMPORTS, lambda: __file__.endswith(".py") and os.path.isfile(__file__))
+    if _is_deferring:
+        for name, module in sys.modules.copy().items():
+            if name.partition(".")[0] == "dsdb":
+                _use_own_loader(module)
+
+
+def _use_own_loader(module: ModuleType) -> None:
+    """Have `_Loader` run the modules of a package."""
+    for folder in vars(module).get("__path__", ()):
+        sys.path_importer_cache[folder] = machinery.FileFinder(
+            folder,
+            (machinery.ExtensionFileLoader, machinery.EXTENSION_SUFFIXES),
+            (_Loader, machinery.SOURCE_SUFFIXES),
+            (machinery.SourcelessFileLoader, machinery.BYTECODE_SUFFIXES),
+        )
+
+
+class _Loader(machinery.SourceFileLoader):
+    """Loads dsdb's modules so that they can defer imports."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        _use_own_loader(module)
+        code = self.get_code(module.__name__)
+        assert code is not None, module
+        _run_with_own_builtins(code, vars(module))
+
+
+def _run_with_own_builtins(code: CodeType, names: dict[str, Any]) -> None:
+    """Run the top level of a module with a copy of the builtins.  Its functions and classes get the real ones."""
+    # A function keeps the builtins that its globals had when it was made.
+    names["__builtins__"] = vars(builtins) | {_IS_COPY: True}
+    top_level = FunctionType(code, names)
+    names["__builtins__"] = vars(builtins)
+    top_level()
 
 
 class deferrable_imports:
     """Marks imports at the top of a module that may wait until their names are first used."""
 
     def __enter__(self) -> None:
-        self._globals = sys._getframe(1).f_globals if _is_deferring else None
-        if self._globals is not None:
-            _replacing.acquire()
-            self._import, builtins.__import__ = builtins.__import__, self._stand_ins
+        frame = sys._getframe(1)
+        self._globals, self._builtins = frame.f_globals, frame.f_builtins
+        if _IS_COPY in self._builtins:
+            self._builtins["__import__"] = self._stand_ins
 
     def __exit__(self, *_: object) -> None:
-        if self._globals is not None:
-            builtins.__import__ = self._import
-            _replacing.release()
+        if _IS_COPY in self._builtins:
+            self._builtins["__import__"] = builtins.__import__
 
     def _stand_ins(self, name: str, globals: Any = None, locals: Any = None, fromlist: Sequence[str] | None = (), level: int = 0) -> Any:
-        """Replace `__import__` for the module that has the block."""
-        if self._globals is None or globals is not self._globals:
-            return self._import(name, globals, locals, fromlist, level)
+        """Stand for `__import__` within the block."""
         if not fromlist:
             # For `import a.b as c`, Python reads the attribute b of the result.
             module = sys.modules[name] if _is_imported(name) else _StandIn(self._globals, name, None)

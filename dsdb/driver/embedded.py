@@ -12,7 +12,6 @@ import msgspec
 from dsdb.driver.passwords import Password
 from dsdb.driver.target import Target
 from dsdb.errors import OperationalError
-from dsdb.large_imports import import_without_collections
 
 _CHECK_DIRECTORY = "Check that the directory is writable and that no other process uses it.  To share it, serve it with `dsdb start`."
 _CHECK_MACHINE = "Check that the machine has free memory, and allows listening at 127.0.0.1."
@@ -39,7 +38,7 @@ def open_node(target: Target) -> tuple[EmbeddedNode, Target]:
     if sys.platform == "win32":
         hint = "Connect to a node on Linux or macOS, for instance in WSL."
         raise OperationalError("a node cannot run on Windows", sqlstate="08001", hint=hint)
-    embedded = import_without_collections("dsdb.node.embedded")
+    embedded = importlib.import_module("dsdb.node.embedded")
     start_error: type[Exception] = importlib.import_module("dsdb.node.node_config").StartError
     try:
         node: EmbeddedNode = embedded.open_embedded(target.directory, target.options.get("postgres_version"))

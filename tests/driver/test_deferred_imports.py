@@ -84,7 +84,6 @@ def test_a_pattern_is_compiled_at_its_first_use_but_at_once_in_a_server(monkeypa
 def importer(tmp_path, monkeypatch):
     """The globals of a module that defers the names of `rarely_used`, which does not exist yet."""
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(large_imports, "_is_deferring", True)
     monkeypatch.setattr(large_imports, "_unresolved", deque())
     names, before = {"deferrable_imports": large_imports.deferrable_imports}, builtins.__import__
     text = """
@@ -93,8 +92,9 @@ def importer(tmp_path, monkeypatch):
             from rarely_used import Thing, TABLE as BY_NAME
         def annotated(thing: Thing | None): ...
     """
-    exec(textwrap.dedent(text), names)
+    large_imports._run_with_own_builtins(compile(textwrap.dedent(text), "importer", "exec"), names)
     assert builtins.__import__ is before
+    assert names["annotated"].__builtins__ is vars(builtins)
     yield names
     sys.modules.pop("rarely_used", None)
 

@@ -8,6 +8,7 @@ Invariants:
 """
 
 import functools
+import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -25,11 +26,15 @@ _HINTS = {
 def extend_read_sql(connection_class: type[Any]) -> None:
     """Wrap pandas' methods for the connections of a class, if pandas is installed and has them."""
     try:
-        from pandas.io.sql import ADBCDatabase
-
-        original = ADBCDatabase.read_query
-    except (ImportError, AttributeError):
+        from pandas.io import sql as pandas_sql
+    except ImportError:
         return
+    ADBCDatabase: Any = getattr(pandas_sql, "ADBCDatabase", None)
+    if not all(hasattr(ADBCDatabase, name) for name in _HINTS):
+        message = "dsdb cannot extend this release of pandas: read_sql may refuse params and chunksize, and to_sql replaces in two steps"
+        logging.getLogger("dsdb.driver").warning(message)
+        return
+    original = ADBCDatabase.read_query
 
     @functools.wraps(original)
     def read_query(database: Any, sql: str, *arguments: Any, **options: Any) -> Any:
