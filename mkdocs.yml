@@ -125,6 +125,7 @@ nav:
           - Storage: decisions/storage.md
           - Queries: decisions/queries.md
           - SQL and the catalogue: decisions/sql.md
+          - Low-level optimisations: decisions/low-level.md
           - Dependencies: decisions/dependencies.md
       - Working on dsdb: internals/contributing.md
       - Testing: internals/testing.md
