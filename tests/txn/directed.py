@@ -1,4 +1,4 @@
-"""Three ranges in memory and one gateway.  Tests intercept its messages."""
+"""Three ranges of a real store, and one gateway.  Tests intercept its messages."""
 
 import random
 from collections import Counter
@@ -11,11 +11,10 @@ from dsdb.kv.errors import AmbiguousResult, KvError
 from dsdb.kv.requests import Reply, Request
 from dsdb.txn import KvTransaction
 from tests.sim.simulated_time import run_in_simulated_time
-from tests.txn.fake_ranges import FakeCluster, Gateway, Link
+from tests.txn.gateways import Gateway, Link, Ranges
 
 A, B, C, D = b"\x10a", b"\x10b", b"\x10c", b"\x10d"
 SPLITS = [b"\x10b", b"\x10d"]  # a | b c | d
-MESSAGE_S = 0.001
 
 Interceptor = Callable[[Request, Callable[[Request], Awaitable[Reply]]], Awaitable[Reply]]
 
@@ -23,8 +22,8 @@ Interceptor = Callable[[Request, Callable[[Request], Awaitable[Reply]]], Awaitab
 class DirectedLink(Link):
     """A network without faults, in which a test can intercept each message."""
 
-    def __init__(self, cluster: FakeCluster) -> None:
-        super().__init__(cluster, random.Random(0), is_calm=True)
+    def __init__(self, ranges: Ranges) -> None:
+        super().__init__(ranges)
         self.intercept: Interceptor | None = None
 
     async def serve(self, request: Request) -> Reply:
@@ -39,11 +38,10 @@ class DirectedLink(Link):
 class World:
     """A cluster of three ranges and one gateway."""
 
-    def __init__(self) -> None:
-        self.cluster = FakeCluster(random.Random(1), SPLITS)
-        self.link = DirectedLink(self.cluster)
-        self.gateway = Gateway(self.cluster, self.link, 1)
-        self.cluster.oracle.fresh_nowait = lambda: None  # the oracle is on another node
+    def __init__(self, ranges: Ranges) -> None:
+        self.ranges = ranges
+        self.link = DirectedLink(ranges)
+        self.gateway = Gateway(ranges, self.link, 1)
 
     def begin(self, **keywords: Any) -> KvTransaction:
         return self.gateway.transactions.begin(**keywords)
@@ -61,13 +59,15 @@ class World:
         return await self.begin().get(keys)
 
     def left(self) -> list[object]:
-        return [what for one in self.cluster.ranges.values() for what in (*one.intents.values(), *one.records.values())]
+        return [*self.ranges.intents().values(), *self.ranges.records().values()]
 
 
-def run(test: Callable[[World], Awaitable[None]]) -> None:
+def run(test: Callable[[World], Awaitable[None]], splits: list[bytes] = SPLITS) -> None:
     async def main() -> None:
-        world = World()
         async with trio.open_nursery() as nursery:
+            ranges = Ranges(nursery, random.Random(1))
+            await ranges.start(splits)
+            world = World(ranges)
             await nursery.start(world.gateway.cleaner.run)
             await test(world)
             nursery.cancel_scope.cancel()

@@ -1,20 +1,21 @@
 """Reads of a transaction include its buffered writes, as they were when the read began."""
 
-import random
+from collections.abc import Awaitable, Callable
 from itertools import pairwise
 
+import msgspec
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
 import dsdb
+from dsdb.kv.requests import Reply, Request, ScanRequest
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.storage.keys import Span, joined_spans, key_after
 from dsdb.txn.buffer import BUFFER_BYTES_MAX, WriteBuffer
 from dsdb.txn.isolation.read_set import SPANS_MAX, ReadSet
 from dsdb.txn.read_spans import spans_outside
-from tests.sim.simulated_time import run_in_simulated_time
-from tests.txn.fake_ranges import FakeCluster, Gateway, Link
+from tests.txn.directed import World, run
 
 KEYS = [b"\x10" + bytes([letter]) for letter in b"abcdefghij"]
 key_numbers = st.integers(0, len(KEYS) - 1)
@@ -22,20 +23,23 @@ writes = st.lists(st.tuples(key_numbers, st.sampled_from(["put", "insert", "dele
 bounds = st.tuples(key_numbers, key_numbers)
 
 
+async def answer_first_scan(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
+    """Answer only the first scan of a request, as older nodes do."""
+    return await serve(msgspec.structs.replace(request, more=()) if isinstance(request, ScanRequest) else request)
+
+
 @example(stored={0, 1}, steps=[(3, "put")], bounds=(0, 3), limit=None, reverse=True)  # a write in the first of two ranges
 @given(stored=st.sets(key_numbers), steps=writes, bounds=bounds, limit=st.none() | st.integers(1, 6), reverse=st.booleans())
 def test_a_scan_over_the_buffer_is_one_over_what_would_be_stored(
     stored: set[int], steps: list[tuple[int, str]], bounds: tuple[int, int], limit: int | None, reverse: bool
 ) -> None:
-    async def main() -> None:
-        cluster = FakeCluster(random.Random(0), [KEYS[3], KEYS[6]])
-        gateway = Gateway(cluster, Link(cluster, random.Random(0), is_calm=True), 1)
-        setup = gateway.transactions.begin()
+    async def test(world: World) -> None:
+        setup = world.begin()
         for number in stored:
             setup.put(KEYS[number], b"stored")
         await setup.commit()
         model: dict[bytes, bytes] = {KEYS[number]: b"stored" for number in stored}
-        txn = gateway.transactions.begin()
+        txn = world.begin()
         marks = [(txn.savepoint(), dict(model))]
         for at, (number, step) in enumerate(steps):
             key, value = KEYS[number], b"%d" % at
@@ -58,11 +62,12 @@ def test_a_scan_over_the_buffer_is_one_over_what_would_be_stored(
         span = Span(KEYS[min(bounds)], key_after(KEYS[max(bounds)]))
         expected = sorted(((key, value) for key, value in model.items() if span.contains(key)), reverse=reverse)[:limit]
         assert await txn.scan(span, limit=limit, reverse=reverse) == expected
-        # These ranges answer only the first scan of a request, as older nodes do.
-        assert await txn.scan_many([(span, limit, reverse)] * 3) == [expected] * 3
+        for intercept in (answer_first_scan, None):
+            world.link.intercept = intercept
+            assert await txn.scan_many([(span, limit, reverse)] * 3) == [expected] * 3
         assert await txn.get(KEYS) == [model.get(key) for key in KEYS]
 
-    run_in_simulated_time(main)
+    run(test, splits=[KEYS[3], KEYS[6]])
 
 
 @given(spans=st.lists(st.tuples(st.integers(0, 9), st.integers(0, 9)), max_size=8), whole=st.tuples(st.integers(0, 9), st.integers(0, 9)))

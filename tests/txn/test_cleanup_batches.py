@@ -1,12 +1,21 @@
 """Commits that follow each other closely are cleaned up together, unless another transaction needs their rows."""
 
+import pytest
 import trio
 
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import EndTxnRequest
+from dsdb.txn.cleanup import after_commit
 from dsdb.txn.cleanup.after_commit import CREDIT_MAX, WINDOW_S, CleanupBatches
-from tests.txn.directed import MESSAGE_S, A, D, World, run
+from tests.txn.directed import A, D, World, run
+from tests.txn.gateways import MESSAGE_S
+
+
+@pytest.fixture(autouse=True)
+def only_the_gateway_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The store would otherwise wait for another command to carry each step of a clean-up."""
+    monkeypatch.setattr(after_commit, "CLEANUP_WAIT_S", 0.0)
 
 
 async def commit(world: World, count: int) -> None:
@@ -19,7 +28,7 @@ async def commit(world: World, count: int) -> None:
 
 
 def intents(world: World) -> int:
-    return sum(len(one.intents) for one in world.cluster.ranges.values())
+    return len(world.ranges.intents())
 
 
 def test_a_lone_commit_is_cleaned_up_at_once() -> None:
@@ -56,7 +65,7 @@ def test_a_stopping_node_waits_for_no_batch_to_fill() -> None:
 
 def test_a_transaction_that_meets_an_intent_starts_the_batch() -> None:
     async def test(world: World) -> None:
-        world.cluster.resolver = world.gateway.resolver
+        world.ranges.use_resolver(world.gateway.resolver)
         await commit(world, 3)
         assert await world.read(D + b"2") == [b"d"]
         await trio.sleep(5 * MESSAGE_S)
@@ -76,7 +85,7 @@ def test_a_record_that_cannot_be_ended_keeps_its_intents_and_spares_the_others()
         world.link.intercept = refuse_one
         await commit(world, 4)
         await world.gateway.cleaner.drain(2)
-        assert sorted(key for one in world.cluster.ranges.values() for key in one.intents) == [A + b"2", D + b"2"]
+        assert sorted(world.ranges.intents()) == [A + b"2", D + b"2"]
         assert len(world.left()) == 3, "and its record"
         assert world.gateway.counters.finishes_failed == 1
 

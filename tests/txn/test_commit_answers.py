@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from dsdb.env.pending import Pending
 from dsdb.kv.errors import AmbiguousResult, Conflict, KvError, Unavailable
-from dsdb.kv.intent_requests import EndTxnRequest, PrewriteRequest, Pusher, RecordReply, StageRequest, TxnStatus
+from dsdb.kv.intent_requests import EndTxnRequest, PrewriteRequest, Pusher, RecordReply, RemoveRecordsRequest, StageRequest, TxnStatus
 from dsdb.kv.requests import CommitRequest, RefuseRequest, Reply, Request
 from dsdb.ranges.router import CALL_TIMEOUT_S
 from dsdb.rpc import CallFailed
@@ -48,15 +48,15 @@ def test_gone_is_unknown_only_if_it_may_have_been_staged(was_staged: bool) -> No
             nonlocal staged
             if isinstance(request, StageRequest) and not staged:
                 staged = True
-                anchor = next(one for one in world.cluster.ranges.values() if one.desc.start_key <= A < one.desc.end_key)
                 if was_staged:
                     await serve(request)
                     await trio.sleep(0.01)
-                    await world.cluster.resolver.push(request.meta, request.ts, abort=True, pusher=Pusher(request.ts))
-                    assert anchor.records.pop(request.meta.attempt)[1].status is TxnStatus.COMMITTED
-                    anchor.move_lease()
+                    await world.ranges.resolver.push(request.meta, request.ts, abort=True, pusher=Pusher(request.ts))
+                    assert world.ranges.records()[request.meta.attempt].status is TxnStatus.COMMITTED
+                    await world.ranges.execute(RemoveRecordsRequest(request.range_id, (request.meta.attempt,)))
+                    await world.ranges.restart()
                     raise KvError(AmbiguousResult("the reply was lost"))
-                anchor.move_lease()
+                await world.ranges.restart()
             return await serve(request)
 
         txn = world.begin()
@@ -87,7 +87,7 @@ def test_a_commit_that_was_recovered_says_so() -> None:
                 await serve(request)
                 await trio.sleep(0.01)
                 (stage,) = staged
-                await world.cluster.resolver.push(stage.meta, stage.ts, abort=True, pusher=Pusher(stage.ts))
+                await world.ranges.resolver.push(stage.meta, stage.ts, abort=True, pusher=Pusher(stage.ts))
                 await trio.sleep_forever()
             return await serve(request)
 
@@ -132,7 +132,7 @@ def test_a_split_after_a_copy_was_lost_has_the_attempt_refused_first(has_arrived
                 world.link.intercept = None
                 if has_arrived:
                     await serve(request)
-                world.cluster.split(C)
+                await world.ranges.split(C)
                 raise KvError(AmbiguousResult("the reply was lost"))
             return await serve(request)
 
@@ -164,8 +164,7 @@ def test_a_second_commit_after_a_new_lease_checks_the_reads(is_changed: bool) ->
         async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
             if isinstance(request, StageRequest):
                 world.link.intercept = None
-                for one in world.cluster.ranges.values():
-                    one.move_lease()
+                await world.ranges.restart()
             return await serve(request)
 
         world.link.intercept = intercept
@@ -208,7 +207,7 @@ def test_a_change_elsewhere_after_a_copy_was_lost_has_the_attempt_refused_first(
         assert caught.value.key == D
         assert [type(request) for request in world.link.sent].count(RefuseRequest) == 1
         with pytest.raises(KvError):
-            await world.cluster.execute(late[0])
+            await world.ranges.execute(late[0])
         assert await world.read(A) == [None]
 
     run(test)
@@ -241,7 +240,7 @@ def test_a_record_reply_of_a_recovery_is_taken_from_the_record() -> None:
             nursery.start_soon(pass_by)
             await txn.commit()
         assert replies == [[b"1"]]
-        assert world.cluster.resolver._counters.recoveries_committed == 1
+        assert world.ranges.resolver._counters.recoveries_committed == 1
 
     run(test)
 
@@ -271,7 +270,7 @@ def test_a_commit_that_is_not_answered_in_time_is_refused_before_the_client_is_t
             with pytest.raises(RangeUnavailableError):
                 await txn.commit()
             with pytest.raises(KvError):
-                await world.cluster.execute(lost[0])
+                await world.ranges.execute(lost[0])
         world.link.intercept = None
         assert await world.read(A) == [b"1" if has_arrived else None]
 
@@ -298,7 +297,7 @@ def test_that_a_key_exists_is_told_once_no_copy_can_insert_it() -> None:
         remover.delete(A)
         await remover.commit()
         with pytest.raises(KvError):
-            await world.cluster.execute(lost[0])
+            await world.ranges.execute(lost[0])
         assert await world.read(A) == [None]
 
     run(test)
@@ -308,8 +307,7 @@ def test_a_refusal_is_not_taken_from_a_range_that_had_lost_the_keys_before_the_c
     async def test(world: World) -> None:
         cache = world.gateway.router.cache
         before_split = (await world.gateway.router.lookup(C)).desc
-        world.cluster.split(C)
-        right = cache.update(world.cluster.ranges[max(world.cluster.ranges)].desc)
+        right = cache.update(await world.ranges.split(C))
 
         async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
             if isinstance(request, RefuseRequest):
@@ -335,7 +333,7 @@ def test_a_refusal_is_not_taken_from_a_range_that_had_lost_the_keys_before_the_c
 def test_a_duplicate_stage_does_not_pass_for_intents_that_a_split_took_from_the_first() -> None:
     async def test(world: World) -> None:
         cache, before_split = world.gateway.router.cache, (await world.gateway.router.lookup(B)).desc
-        world.cluster.split(C)
+        await world.ranges.split(C)
 
         async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
             reply = await serve(request)
@@ -379,7 +377,7 @@ def test_a_conflict_is_told_once_no_copy_can_commit_at_the_read_timestamp(loss: 
             await txn.commit()
         # A leaseholder may choose this timestamp, at which there is nothing to refresh.
         with pytest.raises(KvError):
-            await world.cluster.execute(replace(lost[0], ts=lost[0].read_ts))
+            await world.ranges.execute(replace(lost[0], ts=lost[0].read_ts))
         assert await world.read(B) == [None]
 
     run(test)

@@ -1,4 +1,4 @@
-"""Commits over several ranges during lost, late and repeated messages, dying gateways, moving leases and splits.
+"""Commits over several ranges during lost, late and repeated messages, dying gateways, new leases and splits.
 
 Transactions read and append to lists.  `tests.checkers` checks that the history is strictly serializable.
 """
@@ -10,12 +10,14 @@ import msgspec
 import pytest
 import trio
 
+from dsdb.kv.errors import AmbiguousResult, KvError
+from dsdb.kv.requests import Reply, Request
 from dsdb.sql.ports.transactions import AmbiguousCommitError, PortError
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import prefix_span
 from tests.checkers import listappend, timestamps
 from tests.checkers.history import Append, ReadList, Recorder, refuse
 from tests.sim.simulated_time import run_in_simulated_time
-from tests.txn.fake_ranges import FakeCluster, Gateway, Link
+from tests.txn.gateways import Gateway, Link, Ranges
 
 SEEDS = 45
 CLIENTS = 4
@@ -29,12 +31,56 @@ def decode(stored: bytes | None) -> tuple[int, ...]:
     return () if stored is None else msgspec.msgpack.decode(stored, type=tuple[int, ...])
 
 
+class FaultyLink(Link):
+    """Loses, delays and repeats requests and replies."""
+
+    def __init__(self, ranges: Ranges, chance: random.Random, nursery: trio.Nursery) -> None:
+        super().__init__(ranges)
+        self._chance = chance
+        self._nursery = nursery
+        self._messages_left = chance.randint(1, 60) if chance.random() < 0.6 else 1 << 60
+        """The gateway dies after so many messages."""
+
+    @property
+    def is_dead(self) -> bool:
+        return self._messages_left <= 0
+
+    async def serve(self, request: Request) -> Reply:
+        self._messages_left -= 1
+        if self.is_dead:
+            await trio.sleep_forever()
+        chance = self._chance
+        await trio.sleep(chance.choice((0, 0.001, 0.001, 0.005)))
+        fate = chance.random()
+        if fate < 0.03:
+            raise KvError(AmbiguousResult("lost on its way"))
+        if fate < 0.13:
+            self._nursery.start_soon(self._deliver_late, request, chance.choice((0.001, 0.02, 0.5, 3)))
+        if fate < 0.08:
+            raise KvError(AmbiguousResult("late"))
+        if fate < 0.16:
+            await trio.sleep(chance.choice((0.02, 0.2)))
+        reply = await self.ranges.execute(request)
+        if self.is_dead:
+            await trio.sleep_forever()
+        if chance.random() < 0.04:
+            raise KvError(AmbiguousResult("the reply was lost"))
+        await trio.sleep(chance.choice((0, 0.001, 0.005)))
+        return reply
+
+    async def _deliver_late(self, request: Request, seconds: float) -> None:
+        await trio.sleep(seconds)
+        try:
+            await self.ranges.execute(request)
+        except KvError:
+            pass  # a late copy has no caller
+
+
 class Run:
     """One run."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
-        self.cluster = FakeCluster(self.chance, SPLITS)
         self.recorder = Recorder()
         self.seen: Counter[str] = Counter()
         self.gateways: list[Gateway] = []
@@ -42,21 +88,18 @@ class Run:
 
     async def run(self) -> None:
         async with trio.open_nursery() as self.nursery:
+            self.ranges = Ranges(self.nursery, self.chance, prompt_share=0.3)
+            await self.ranges.start(SPLITS)
             for process in range(CLIENTS):
                 self.nursery.start_soon(self.client, process)
-            self.nursery.start_soon(self.trouble)
-            while self.running:  # noqa: ASYNC110 (nothing else tells it)
-                await trio.sleep(0.1)
+            await self.trouble()
             await trio.sleep(20)  # wait for late copies and for the deadlines of dead gateways
             await self.check()
             self.nursery.cancel_scope.cancel()
 
     async def gateway(self, *, is_calm: bool = False) -> Gateway:
-        link = Link(self.cluster, random.Random(self.chance.getrandbits(64)), is_calm=is_calm)
-        link.nursery = self.nursery
-        if not is_calm and self.chance.random() < 0.6:
-            link.messages_left = self.chance.randint(1, 60)
-        gateway = Gateway(self.cluster, link, len(self.gateways) + 1)
+        link = Link(self.ranges) if is_calm else FaultyLink(self.ranges, random.Random(self.chance.getrandbits(64)), self.nursery)
+        gateway = Gateway(self.ranges, link, len(self.gateways) + 1)
         self.gateways.append(gateway)
         await self.nursery.start(gateway.cleaner.run)
         return gateway
@@ -83,7 +126,7 @@ class Run:
         try:
             for key in keys:
                 if chance.random() < 0.2:
-                    lists[key] = decode(dict(await txn.scan(Span(KEYS[key], KEYS[key] + b"\xff"))).get(KEYS[key]))
+                    lists[key] = decode(dict(await txn.scan(prefix_span(KEYS[key]))).get(KEYS[key]))
                 else:
                     lists[key] = decode((await txn.get([KEYS[key]]))[0])
                 record.ops.append(ReadList(key, lists[key]))
@@ -104,14 +147,14 @@ class Run:
         done.set()
 
     async def trouble(self) -> None:
+        """Split ranges and restart the store until the clients have ended."""
         splits = list(LATER_SPLITS)
-        while True:
+        while self.running:
             await trio.sleep(self.chance.choice((0.01, 0.05, 0.3)))
             if splits and self.chance.random() < 0.2:
-                self.cluster.split(splits.pop(self.chance.randrange(len(splits))))
-            elif self.chance.random() < 0.4:
-                ranges = [one for _, one in sorted(self.cluster.ranges.items())]
-                self.chance.choice(ranges[1:]).move_lease()
+                await self.ranges.split(splits.pop(self.chance.randrange(len(splits))))
+            elif self.chance.random() < 0.08:
+                await self.ranges.restart()
 
     async def check(self) -> None:
         gateway = await self.gateway(is_calm=True)
@@ -121,20 +164,18 @@ class Run:
         record.ops += [ReadList(key, values) for key, values in last.items()]
         self.recorder.ok(record, await txn.commit())
         history = self.recorder.history()
-        assert {each.ts for each in history.txns if each.ts is not None} <= self.cluster.oracle.issued
-        for one in self.cluster.ranges.values():
-            assert {ts for versions in one.versions.values() for ts, _ in versions} <= self.cluster.oracle.issued
+        assert {each.ts for each in history.txns if each.ts is not None} <= self.ranges.oracle.issued
+        assert {version.ts for versions in self.ranges.versions().values() for version in versions} <= self.ranges.oracle.issued
         refuse([*listappend.check(history, process=False), *timestamps.check(history)], history)
-        await gateway.janitor.clean_up(age_s=0)
+        await gateway.janitor().clean_up(age_s=0)
         await gateway.cleaner.drain(5)
-        assert not self.cluster.has_records()
-        assert [one.intents for one in self.cluster.ranges.values() if one.intents] == []
+        assert not self.ranges.records()
+        assert self.ranges.intents() == {}
         for one in self.gateways:
             for name, _, count in one.counters.entries():
                 self.seen[name] += count
-        for name, _, count in self.cluster.resolver._counters.entries():
+        for name, _, count in self.ranges.resolver._counters.entries():
             self.seen[name] += count
-        self.seen += self.cluster.seen
 
 
 def run(seed: int) -> Counter[str]:

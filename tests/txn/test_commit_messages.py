@@ -1,4 +1,4 @@
-"""Messages and rounds of a commit, and its reaction to each answer, with ranges in memory and intercepted messages."""
+"""Messages and rounds of a commit, and its reaction to each answer, with a real store and intercepted messages."""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
@@ -13,7 +13,8 @@ from dsdb.sql.ports.transactions import DeadlineExceededError, KeyExistsError, T
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from dsdb.txn.cleanup import after_commit as finish_module
-from tests.txn.directed import MESSAGE_S, A, B, C, D, World, run
+from tests.txn.directed import A, B, C, D, World, run
+from tests.txn.gateways import MESSAGE_S
 
 
 def test_one_range_is_one_request() -> None:
@@ -78,7 +79,9 @@ def test_what_was_read_is_not_asked_for_again() -> None:
     run(test)
 
 
-def test_records_are_removed_together() -> None:
+def test_records_are_removed_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(finish_module, "CLEANUP_WAIT_S", 0.0)  # so that only the gateway delays the clean-up
+
     async def test(world: World) -> None:
         for number in range(5):
             await trio.sleep(0.002)
@@ -137,15 +140,15 @@ def test_a_split_beside_the_record_parts_the_stage_from_its_intents() -> None:
     async def test(world: World) -> None:
         txn = world.begin()
         await txn.read_timestamp()
-        far = A + b"z"
-        for key in (A, far, D):
+        near, far = A + b"a", A + b"z"
+        for key in (near, far, D):
             txn.put(key, b"1")
-        world.cluster.split(far)  # the gateway's range cache does not know of the split
+        await world.ranges.split(far)  # the gateway's range cache does not know of the split
         await txn.commit()
         stages = [request for request in world.link.sent if isinstance(request, StageRequest)]
         # The low water of the right side bumps its intent, so the record is staged again.
-        assert [stage.laid for stage in stages] == [(A, far), (A,), ()]
-        assert await world.read(A, far, D) == [b"1"] * 3
+        assert [stage.laid for stage in stages] == [(near, far), (near,), ()]
+        assert await world.read(near, far, D) == [b"1"] * 3
         await world.gateway.cleaner.drain(1)
         assert world.left() == []
 
@@ -201,7 +204,7 @@ def test_a_split_turns_a_commit_of_one_range_into_one_of_many() -> None:
         async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
             if isinstance(request, CommitRequest):
                 world.link.intercept = None
-                world.cluster.split(C)
+                await world.ranges.split(C)
             return await serve(request)
 
         txn = world.begin()
@@ -264,12 +267,12 @@ def test_the_past_is_read_by_nobody_and_never_written() -> None:
         txn = world.begin(read_ts=before)
         assert await txn.get([A, D]) == [None, None]
         assert await txn.get([A]) == [None]
-        assert await txn.scan(Span(A, D + b"\xff")) == []
+        assert await txn.scan(Span(A, b"\x10z")) == []
         assert {request.attempt for request in world.link.sent if isinstance(request, ReadRequest)} == {None}
         with pytest.raises(InvalidTransactionStateError):
             txn.put(A, b"2")
         assert await txn.commit() == before
-        future = world.begin(read_ts=world.cluster.oracle.issue() + (1 << 40))
+        future = world.begin(read_ts=world.ranges.oracle.issue() + (1 << 40))
         with pytest.raises(InvalidParameterError, match="future"):
             await future.get([A])
 
@@ -286,7 +289,7 @@ def test_a_commit_that_is_bumped_again_and_again_gives_up_in_time() -> None:
         async def bump(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
             if isinstance(request, CommitRequest | StageRequest):
                 await trio.sleep(0.9)
-                return BumpReply(world.cluster.oracle.issue())
+                return BumpReply(world.ranges.oracle.issue())
             return await serve(request)
 
         world.link.intercept = bump

@@ -94,7 +94,7 @@ def test_calls_give_up_on_ranges_that_never_serve(kind: type) -> None:
             await trio.sleep(0.01)
             raise KvError(Unavailable("no quorum") if kind is Unavailable else RangeKeyMismatch(descriptors))
 
-        descriptors = tuple(each.desc for each in world.cluster.ranges.values())
+        descriptors = tuple(world.ranges.store.descriptors())
         writer, gateway = world.begin(), world.gateway
         ts = await writer.read_timestamp()
         world.link.intercept = refuse
@@ -106,12 +106,12 @@ def test_calls_give_up_on_ranges_that_never_serve(kind: type) -> None:
             with pytest.raises(PortError):
                 await step(world.begin())
         with pytest.raises(KvError):
-            await resolve_spans(gateway.router, world.cluster.oracle, writer.attempt, [ALL], None)
+            await resolve_spans(gateway.router, world.ranges.distant_oracle, writer.attempt, [ALL], None)
         writer.put(A, b"1")
         gateway.router.cache.clear()
         with pytest.raises(RangeUnavailableError):
             await writer.commit()
-        assert not any(each.versions for each in world.cluster.ranges.values())
+        assert not world.ranges.versions()
 
     run(body)
 

@@ -13,13 +13,13 @@ from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from tests.txn.directed import A, B, C, D, World, lose_reply, run
-from tests.txn.fake_ranges import Gateway, Link
+from tests.txn.gateways import Gateway, Link
 
 SPAN = Span(A, b"\x10z")
 
 
 def versions(world: World, key: bytes) -> list[bytes | None]:
-    return [value for one in world.cluster.ranges.values() for _, value in one.versions.get(key, ())]
+    return [version.value for version in world.ranges.versions().get(key, ())]
 
 
 def attempts(world: World) -> set[bytes]:
@@ -37,7 +37,7 @@ async def copies_arrive(world: World, requests: list[Request]) -> None:
     """Deliver copies of requests."""
     for request in requests:
         try:
-            await world.cluster.execute(request)
+            await world.ranges.execute(request)
         except KvError:
             pass  # a copy has no caller
 
@@ -101,7 +101,7 @@ def test_what_an_earlier_attempt_laid_is_neither_seen_nor_in_the_way_of_the_next
             if isinstance(request, PrewriteRequest | StageRequest):
                 prewrites.append(request)
                 if len(prewrites) == 2:
-                    other = Gateway(world.cluster, Link(world.cluster, world.cluster.chance, is_calm=True), 2).transactions.begin()
+                    other = Gateway(world.ranges, Link(world.ranges), 2).transactions.begin()
                     other.put(A, b"changed")
                     await other.commit()
             return reply
@@ -114,8 +114,7 @@ def test_what_an_earlier_attempt_laid_is_neither_seen_nor_in_the_way_of_the_next
         world.link.intercept = intercept
         with pytest.raises(TransactionRetryError):
             await first.commit()
-        laid = [key for one in world.cluster.ranges.values() for key in one.intents]
-        assert sorted(laid) == [C, D], "both are still there"
+        assert sorted(world.ranges.intents()) == [C, D], "both are still there"
 
         world.link.intercept = None
         second = world.begin()
@@ -138,7 +137,7 @@ def test_what_was_acknowledged_is_read_and_refreshed_against_before_its_intents_
     async def test(world: World) -> None:
         await world.write(a=b"0", d=b"0")
         # This gateway never resolves its intents.
-        writer = Gateway(world.cluster, Link(world.cluster, world.cluster.chance, is_calm=True), 2).transactions
+        writer = Gateway(world.ranges, Link(world.ranges), 2).transactions
         refresher = world.begin()
         assert await refresher.get([A]) == [b"0"]
         txn = writer.begin()
@@ -150,7 +149,7 @@ def test_what_was_acknowledged_is_read_and_refreshed_against_before_its_intents_
         for key in (A, D):
             txn.put(key, b"1")
         ts = await txn.commit()
-        (intent, _) = [one.intents[key] for one in world.cluster.ranges.values() for key in one.intents]
+        (intent, _) = world.ranges.intents().values()
         assert intent.ts <= ts
 
         assert await world.read(D, A) == [b"1", b"1"], "both registers, by the next who asks"
@@ -185,9 +184,7 @@ def test_a_record_stays_until_it_is_told_that_all_is_resolved(detail: Any) -> No
         assert world.gateway.counters.finishes_failed == 1
         assert world.link.count()["RemoveRecordsRequest"] == 0
         assert world.link.count()["EndTxnRequest"] == 1
-        # All leases move, which loses volatile state.
-        for one in world.cluster.ranges.values():
-            one.move_lease()
+        await world.ranges.restart()
         assert await world.read(A, D) == [b"1", b"1"]
 
     run(test)
