@@ -176,7 +176,7 @@ class Strategist(msgspec.Struct, frozen=True):
         memo = self._memo(plan, scans)
         known = memo.known = memo.known or await run_in_thread_if_heavy(self._estimates, plan, scans)
         read = [each.rows_read for each in known.values()]
-        if not (is_forced or sum(read) >= LARGE_ROWS_MIN or (not is_local and query.plain is None and max(read) > GATHERED_ROWS_MAX)):
+        if not is_forced and not _is_large(query, read, is_local=is_local):
             return None
         workers = await self._workers(plan, scans)
         if workers is None or (is_local and len(workers.nodes) == 1 and not is_forced):
@@ -257,3 +257,11 @@ class Strategist(msgspec.Struct, frozen=True):
             leaf.input_name: estimate_leaf(leaf, self.parameters, self.statistics_of(leaf.table), self.runner.seen_rows(scan.spans))
             for leaf, scan in zip(plan.leaves, scans)
         }
+
+
+def _is_large(query: SelectPlan, rows_read: Sequence[float], *, is_local: bool) -> bool:
+    """Tell whether a query reads enough rows for a graph.  rows_read: by each leaf.  is_local: it could run locally instead."""
+    if sum(rows_read) >= LARGE_ROWS_MIN:
+        return True
+    would_gather_tables = not is_local and query.plain is None
+    return would_gather_tables and max(rows_read) > GATHERED_ROWS_MAX

@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 import msgspec
 
@@ -58,15 +59,7 @@ class Pruning:
         # Constraints are on columns, so each operand becomes one.
         columns = [ColumnDescriptor(column_id=at, name=str(at), type=each) for at, each in enumerate(types)]
         table, places = msgspec.structs.replace(tree.table, columns=tuple(columns)), {f"operand {at}": at for at in range(len(columns))}
-
-        def as_operand(node: Scalar) -> Scalar | None:
-            for name, operand in zip(places, operands):
-                if type(node) is type(operand) and (
-                    node.name == column_of(operand) if isinstance(node, ColumnRef) else is_same(node, operand, may_miss=True)
-                ):
-                    return column(name, operand.type, nullable=True)
-            return None
-
+        as_operand = partial(_as_operand, dict(zip(places, operands)))
         self._constraints: dict[int, Constraint] = {}
         """By the place of an operand: the one that gives it values."""
         self._intervals: list[Constraint] = []
@@ -75,13 +68,11 @@ class Pruning:
         """Those that it uses."""
         for condition in conditions:
             _, found = ConstraintReader(table, places).read(_with_null(rewritten(condition, as_operand)))
-            parts = disjuncts_of(condition) if found is None else []
-            branches = [Pruning(source, conjuncts_of(part)) for part in parts] if 1 < len(parts) <= BRANCHES_MAX else []
             if found is not None and not found.values:
                 self._intervals.append(found)
             elif found is not None:
                 self._constraints[found.position] = min(self._constraints.get(found.position, found), found, key=_rank)
-            elif branches and all(each.conditions for each in branches):
+            elif branches := _branches_of(source, condition):
                 self._alternatives.append(branches)
             else:
                 continue
@@ -115,6 +106,26 @@ class Pruning:
             values = [(value, found) for value in each.values for found in values_for(value, parameters)]
             limits[place] = Limits([found for value, found in values if found is not None or value is NULL_VALUE])
         return limits
+
+
+def _as_operand(operands: Mapping[str, Scalar], node: Scalar) -> Scalar | None:
+    """Return the column that stands for a node, if the node is an operand of a partition key.  operands: by the names of these columns."""
+    for name, operand in operands.items():
+        if type(node) is not type(operand):
+            continue
+        is_equal = node.name == column_of(operand) if isinstance(node, ColumnRef) else is_same(node, operand, may_miss=True)
+        if is_equal:
+            return column(name, operand.type, nullable=True)
+    return None
+
+
+def _branches_of(source: BaseSource, condition: Scalar) -> list[Pruning]:
+    """Return the pruning by each branch of an OR; none unless all branches prune."""
+    parts = disjuncts_of(condition)
+    if not 1 < len(parts) <= BRANCHES_MAX:
+        return []
+    branches = [Pruning(source, conjuncts_of(part)) for part in parts]
+    return branches if all(each.conditions for each in branches) else []
 
 
 def _rank(constraint: Constraint) -> tuple[bool, int]:

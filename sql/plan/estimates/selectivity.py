@@ -248,29 +248,41 @@ class Selectivity:
         return EQUAL_SHARE if known is None else known.null_share
 
     def _of_constraints(self, constraints: Sequence[Constraint], group: Sequence[_Tested]) -> float:
-        first, statistics = constraints[0], self._statistics
-        column, operands = self._table.columns[first.position], [node for each in constraints for node in each.operands]
-        has_lower = not first.values and any(each.lower for each in constraints)
-        has_upper = not first.values and any(each.upper for each in constraints)
-        if not (first.values or has_lower or has_upper):
-            return 1 - self._null_share(first.position)
-        is_known = statistics is not None and statistics.column(column.column_id) is not None
-        measure: Measure[float] | None = None
-        if statistics is not None and is_known and all(map(self._assumptions.knows, operands)):
-            values = _ColumnValues.of(statistics, column, is_for_range=not first.values)
-            if first.values and not column.type.unkeyed.has_key_bytes:
-                measure = partial(values.among, first)
-            elif not first.values and values.histogram:
-                measure = partial(values.within, constraints)
-            is_even = len(first.values) > 0 and Items not in map(type, first.values) and values.is_even
-            if measure is not None and (share := self._measured(measure, is_varying=not is_even and any(map(is_variable, operands)))):
-                return share
+        """Return the share of the rows in which a column has the values of one constraint, or lies within the limits of all."""
+        first = constraints[0]
         if first.values:
-            return min(
-                sum(self._of_unknown(first, value) for value in first.values[:_PARTS_MAX]) * max(len(first.values) / _PARTS_MAX, 1), 1
-            )
+            return self._by_distribution(constraints) or self._of_unknown_values(first)
+        has_lower, has_upper = any(each.lower for each in constraints), any(each.upper for each in constraints)
+        if not has_lower and not has_upper:
+            return 1 - self._null_share(first.position)
+        if share := self._by_distribution(constraints):
+            return share
         counted = self._counted(group[0]) if len(group) == 1 else None
         return counted or (self._equal_share if has_lower and has_upper else OTHER_SHARE)
+
+    def _by_distribution(self, constraints: Sequence[Constraint]) -> float | None:
+        """Return that share by the column's common values and histogram; None if these or the operands are unknown."""
+        first, statistics = constraints[0], self._statistics
+        column = self._table.columns[first.position]
+        if statistics is None or statistics.column(column.column_id) is None:
+            return None
+        operands = [node for each in constraints for node in each.operands]
+        if not all(map(self._assumptions.knows, operands)):
+            return None
+        values = _ColumnValues.of(statistics, column, is_for_range=not first.values)
+        measure: Measure[float]
+        if first.values and not column.type.unkeyed.has_key_bytes:
+            measure, is_even = partial(values.among, first), Items not in map(type, first.values) and values.is_even
+        elif not first.values and values.histogram:
+            measure, is_even = partial(values.within, constraints), False
+        else:
+            return None
+        return self._measured(measure, is_varying=not is_even and any(map(is_variable, operands)))
+
+    def _of_unknown_values(self, constraint: Constraint) -> float:
+        """Add up the shares of a constraint's values.  The first ones of a long list stand for all."""
+        share = sum(self._of_unknown(constraint, value) for value in constraint.values[:_PARTS_MAX])
+        return min(share * max(len(constraint.values) / _PARTS_MAX, 1), 1)
 
     def _measured(self, measure: Measure[float], *, is_varying: bool) -> float | None:
         """Return a share for this run, at least half a row.  Assume that later runs have about as many rows."""

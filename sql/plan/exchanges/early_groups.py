@@ -90,12 +90,11 @@ def _grouping_of(select: Select, builder: StageBuilder) -> _Grouping | None:
     if select.is_star or len(columns) < len(select.group):
         return None
     rows, values = select, dict[str, Scalar]()
-    # The binder computes keys that are expressions in a query of their own.
-    if isinstance(first := select.first, Derived) and isinstance(first.query, Select) and not select.joins and select.where is None:
-        rows, values = first.query, dict(first.query.outputs)
-        if not rows.is_plain or group_aggregates(*rows.values) or window_calls(*rows.values) or has_query(*rows.values):
+    if (inner := _query_of_keys(select)) is not None:
+        if not _only_projects(inner):
             return None
-    if not rows.joins or any(join.side is not JoinSide.INNER for join in rows.joins) or not all(map(builder.leaf_of, rows.items)):
+        rows, values = inner, dict(inner.outputs)
+    if not _is_inner_join_of_tables(rows, builder):
         return None
     keys = {key.name: with_columns(key, values) for key in columns}
     aggregates = {each: with_columns(each, values) for each in group_aggregates(*select.results)}
@@ -104,6 +103,24 @@ def _grouping_of(select: Select, builder: StageBuilder) -> _Grouping | None:
         return None
     conditions = [part for condition in (*[join.on for join in rows.joins], rows.where) for part in conjuncts_of(condition)]
     return _Grouping(rows.items, conditions, keys, aggregates)
+
+
+def _query_of_keys(select: Select) -> Select | None:
+    """Return the query whose rows a SELECT groups as they are.  The binder computes keys that are expressions in such a query."""
+    if not isinstance(first := select.first, Derived) or select.joins or select.where is not None:
+        return None
+    return first.query if isinstance(first.query, Select) else None
+
+
+def _only_projects(select: Select) -> bool:
+    """Tell whether a SELECT computes each output from one row of its FROM, without sub-queries."""
+    values = select.values
+    return select.is_plain and not (group_aggregates(*values) or window_calls(*values) or has_query(*values))
+
+
+def _is_inner_join_of_tables(select: Select, builder: StageBuilder) -> bool:
+    are_inner = bool(select.joins) and all(join.side is JoinSide.INNER for join in select.joins)
+    return are_inner and all(map(builder.leaf_of, select.items))
 
 
 def _without_aggregate(node: Scalar) -> Scalar | None:

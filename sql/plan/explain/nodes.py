@@ -141,14 +141,7 @@ class Describer:
         self._columns |= {key: text for key, text in own.items() if key not in self._columns}
         for expression, column in scan.index.expressions if scan.index else ():
             own[column.name] = self._printer(node, parameters, own).text(expression)
-        printer = self._printer(node, parameters, own)
-        for name, conditions in (("Index Cond", scan.search.conditions if scan.search else scan.access.taken), ("Filter", scan.conditions)):
-            node.details |= {name: printer.conjunction(conditions)} if conditions else {}
-        for path, _ in scan.intersected:
-            node.details[f"Intersected Index {quoted_name(path.index.name)}"] = printer.conjunction(path.of_table(path.access.taken))
-        node.details |= {"Order By": printer.text(scan.nearest.distance)} if scan.nearest else {}
-        if (skipped := scan.access.skipped) is not None:
-            node.details["Skipped Column"] = quoted_name(rows_of(scan.access.table).key_columns()[skipped].name)
+        _add_access(node, scan, self._printer(node, parameters, own))
         if (counts := self._counts(scan)) is not None and counts.loops:
             node.details |= {"Rows Removed by Filter": counts.of_one_run(counts.rows_read - counts.rows)} if scan.conditions else {}
             node.details["Rows Read"] = counts.of_one_run(max(counts.rows_read, counts.rows_in_spans))
@@ -437,6 +430,20 @@ def _without_values(stage: StageLines) -> StageLines:
 def _join(method: str, kind: ops.JoinKind) -> Node:
     title = method if kind is ops.JoinKind.INNER else f"{method.removesuffix(' Join')} {kind.value} Join"
     return Node(title=title, facts={"Node Type": method, "Join Type": kind.value})
+
+
+def _add_access(node: Node, scan: ops.Scan, printer: ScalarPrinter) -> None:
+    """Add the details that say how a scan finds and filters its rows."""
+    if index_conditions := scan.search.conditions if scan.search else scan.access.taken:
+        node.details["Index Cond"] = printer.conjunction(index_conditions)
+    if scan.conditions:
+        node.details["Filter"] = printer.conjunction(scan.conditions)
+    for path, _ in scan.intersected:
+        node.details[f"Intersected Index {quoted_name(path.index.name)}"] = printer.conjunction(path.of_table(path.access.taken))
+    if scan.nearest:
+        node.details["Order By"] = printer.text(scan.nearest.distance)
+    if (skipped := scan.access.skipped) is not None:
+        node.details["Skipped Column"] = quoted_name(rows_of(scan.access.table).key_columns()[skipped].name)
 
 
 def _indexes_of(scan: ops.Scan) -> Sequence[IndexDescriptor]:

@@ -81,50 +81,69 @@ async def explain_stages(
         found = _graph_stages(strategy, parameters, await runner.graph_placement(strategy.graph, strategy.workers))
     else:
         found = [StageLines(name="gateway", kind="query", sql=_printed(partial(gateway_sql, plan, parameters)))]
-    for place, leaf in enumerate(plan.leaves):
-        spans = _spans(strategy, place, parameters)
-        placement = await runner.placement(spans) if spans else []
-        stage = StageLines(
-            name=leaf.input_name,
-            kind="leaf",
-            table=leaf.table_name,
-            nodes=placement,
-            keys=spelled_spans(leaf, spans) if leaf.group is None else spelled_partitions(leaf, leaf.group, parameters),
-            columns={name: leaf.table.columns[position].name for name, position in leaf.columns},
-            index=None if leaf.index is None else leaf.index.index.name,
-            unused=() if leaf.group else unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions),
-        )
-        estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
-        rows_read = estimate.rows_read
-        # Each node gives its own groups, or first rows.
-        rows_given = estimate.rows_given * max(len(placement), 1)
-        match strategy:
-            case StreamLeaf():
-                _add_query(stage, leaf, strategy.stage)
-                if strategy.limit is not None:
-                    rows_given = min(rows_given, strategy.limit + (strategy.offset or 0))
-            case RunLocally():
-                stage.kind, stage.sql = "scan", _printed(partial(view_sql, leaf, parameters))
-                stage.calls = _spelled_calls(strategy.calls.get(leaf.input_name, ()))
-                stage.nodes = [(runner.node_id, sum(ranges for _, ranges in placement))]
-                rows_given, stage.is_filtered_later = estimate.rows_given, bool(leaf.filters)
-            case RunGraph():
-                stage.kind, stage.sql, rows_given = "table", _printed(partial(view_sql, leaf, parameters)), estimate.rows_given
-                calls = [scan.calls for each in strategy.graph.stages for scan in each.scans if scan.leaf == leaf.input_name]
-                stage.calls = _spelled_calls(calls[0] if calls else ())
-            case GatherLeaves():
-                _add_query(stage, leaf, strategy.stages[leaf.input_name])
-                _add_inputs(stage, leaf, strategy)
-            case _:
-                assert_never(strategy)
-        if estimate.is_known:
-            stage.estimated_read, stage.estimated_given = round(rows_read), round(min(rows_given, estimate.rows))
-        found.append(stage)
+    for place in range(len(plan.leaves)):
+        found.append(await _leaf_stage(strategy, place, parameters, runner, statistics_of))
     if isinstance(strategy, RunLocally | GatherLeaves) and plan.leaves and all(stage.estimated_given is not None for stage in found[1:]):
         found[0].estimated_given = sum(stage.estimated_given or 0 for stage in found[1:])
     for stage in found:
         stage.routines = [function.source.name for function in functions_in(stage.sql if stage.kind in _QUERYING else None)]
     return found + _other_inputs(plan)
+
+
+async def _leaf_stage(
+    strategy: Strategy, place: int, parameters: Sequence[Datum], runner: StageRunner, statistics_of: StatisticsOf
+) -> StageLines:
+    """Describe a leaf, by its place in the plan: its keys, its nodes, how it runs, and its estimates."""
+    leaf, spans = strategy.plan.leaves[place], _spans(strategy, place, parameters)
+    placement = await runner.placement(spans) if spans else []
+    stage = StageLines(
+        name=leaf.input_name,
+        kind="leaf",
+        table=leaf.table_name,
+        nodes=placement,
+        keys=spelled_spans(leaf, spans) if leaf.group is None else spelled_partitions(leaf, leaf.group, parameters),
+        columns={name: leaf.table.columns[position].name for name, position in leaf.columns},
+        index=None if leaf.index is None else leaf.index.index.name,
+        unused=() if leaf.group else unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions),
+    )
+    estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
+    _add_run(stage, leaf, strategy, parameters, runner.node_id)
+    if estimate.is_known:
+        rows_given = _rows_given(strategy, estimate.rows_given, len(placement))
+        stage.estimated_read, stage.estimated_given = round(estimate.rows_read), round(min(rows_given, estimate.rows))
+    return stage
+
+
+def _add_run(stage: StageLines, leaf: LeafPlan, strategy: Strategy, parameters: Sequence[Datum], gateway_id: int) -> None:
+    """Add how a strategy runs a leaf."""
+    match strategy:
+        case StreamLeaf():
+            _add_query(stage, leaf, strategy.stage)
+        case RunLocally():
+            stage.kind, stage.sql = "scan", _printed(partial(view_sql, leaf, parameters))
+            stage.calls = _spelled_calls(strategy.calls.get(leaf.input_name, ()))
+            stage.nodes = [(gateway_id, sum(ranges for _, ranges in stage.nodes or ()))]
+            stage.is_filtered_later = bool(leaf.filters)
+        case RunGraph():
+            stage.kind, stage.sql = "table", _printed(partial(view_sql, leaf, parameters))
+            calls = [scan.calls for each in strategy.graph.stages for scan in each.scans if scan.leaf == leaf.input_name]
+            stage.calls = _spelled_calls(calls[0] if calls else ())
+        case GatherLeaves():
+            _add_query(stage, leaf, strategy.stages[leaf.input_name])
+            _add_inputs(stage, leaf, strategy)
+        case _:
+            assert_never(strategy)
+
+
+def _rows_given(strategy: Strategy, rows: float, nodes: int) -> float:
+    """Return the rows that a leaf gives in all.  rows: of one run of its query.  nodes: those that lead its ranges."""
+    if isinstance(strategy, RunLocally | RunGraph):
+        return rows
+    # Each node gives its own groups, or first rows.
+    rows *= max(nodes, 1)
+    if isinstance(strategy, StreamLeaf) and strategy.limit is not None:
+        return min(rows, strategy.limit + (strategy.offset or 0))
+    return rows
 
 
 def _other_inputs(plan: SelectPlan) -> list[StageLines]:

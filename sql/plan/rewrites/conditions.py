@@ -135,8 +135,13 @@ def normal_form(node: Scalar, *, is_negated: bool = False) -> Scalar:
         if all(one is other for one, other in zip(new, old)):
             return node
         return connected(And if isinstance(node, And) != is_negated else Or, new)
-    if not isinstance(node, Comparison):
-        return negated(node) if is_negated else node
+    if isinstance(node, Comparison):
+        return _normal_comparison(node, is_negated=is_negated)
+    return negated(node) if is_negated else node
+
+
+def _normal_comparison(node: Comparison, *, is_negated: bool) -> Scalar:
+    """Do the same for a comparison.  One of a boolean with a constant becomes a test of that boolean."""
     comparator, (left, right) = _OPPOSITES[node.operator] if is_negated else node.operator, node.operands
     for subject, other in ((left, right), (right, left)):
         if isinstance(other, Constant) and other.value is not None:

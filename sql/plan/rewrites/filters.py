@@ -2,7 +2,7 @@
 
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from functools import partial
 
 from dsdb.sql.bind.queries.from_clause import push_down
@@ -165,14 +165,20 @@ def drop_pinned_keys(node: Relational, context: Context) -> Relational:
     def is_pinned(key: Scalar) -> bool:
         return isinstance(key, ColumnRef) and key.name in values and have_one_equality(key.type, values[key.name].type)
 
-    def unpinned(part: Scalar) -> Scalar | None:
-        if not isinstance(part, AggregateCall) or part.over is None or not any(map(is_pinned, part.over.partition)):
-            return part if isinstance(part, SubQuery) else None
-        return part.with_over(part.over._replace(partition=tuple([key for key in part.over.partition if not is_pinned(key)])))
-
     kept = tuple([each for each, written in zip(node.order, written_order(node)) if not is_pinned(written.value)])
     select = replace(node, order=kept) if len(kept) < len(node.order) and (kept or has_windows) else node
-    return with_own_scalars(select, lambda value: rewritten(value, unpinned)) if has_windows else select
+    return _without_partition_keys(select, is_pinned) if has_windows else select
+
+
+def _without_partition_keys(select: Select, is_dropped: Callable[[Scalar], bool]) -> Select:
+    """Remove some keys from each PARTITION BY of a SELECT, but not from those of its sub-queries."""
+
+    def shortened(part: Scalar) -> Scalar | None:
+        if not isinstance(part, AggregateCall) or part.over is None or not any(map(is_dropped, part.over.partition)):
+            return part if isinstance(part, SubQuery) else None
+        return part.with_over(part.over._replace(partition=tuple([key for key in part.over.partition if not is_dropped(key)])))
+
+    return with_own_scalars(select, lambda value: rewritten(value, shortened))
 
 
 def imply_in_sub_queries(node: Relational, context: Context) -> Relational:
@@ -188,23 +194,24 @@ def imply_in_sub_queries(node: Relational, context: Context) -> Relational:
     # For one row, a correlated lookup costs the same, and can travel in the request for that row.
     tables = [context.sources[item.name] for item in node.items if isinstance(item, TableInput)]
     passed = {} if len(node.items) == 1 and any(_is_one_row(table, values.keys()) for table in tables) else values
-
-    def implied(condition: Scalar) -> Scalar:
-        tested = condition.operands[0] if isinstance(condition, Not) else condition
-        rows = condition.rows if isinstance(condition, Quantified) and condition.is_in else tested
-        if not isinstance(rows, SubQuery) or context.must_run_once(query := rows.query):
-            return condition
-        if isinstance(query, Select):
-            where = changed(query.where, lambda conditions: [_with_value(each, passed) for each in conditions])
-            query = query if where is query.where else replace(query, where=where)
-        if rows is not tested and (value := values.get(column_of(condition.operands[0]) or "")) is not None:
-            own = column(query.columns[0], rows.type, nullable=True)
-            is_implied = have_one_equality(condition.operands[0].type, own.type)
-            query = (is_implied and _with_condition(query, comparison(Comparator.EQ, own, value).with_type(BOOL, nullable=True))) or query
-        return rewritten(condition, lambda part: rows.with_query(query) if part is rows else None)
-
-    where = changed(node.where, lambda conditions: list(map(implied, conditions)))
+    where = changed(node.where, lambda conditions: [_implied_in_sub_query(each, values, passed, context) for each in conditions])
     return node if where is node.where else replace(node, where=where)
+
+
+def _implied_in_sub_query(condition: Scalar, values: Mapping[str, Scalar], passed: Mapping[str, Scalar], context: Context) -> Scalar:
+    """Give values to the sub-query of one conjunct.  values: for the left side of IN.  passed: for the sub-query's own WHERE."""
+    tested = condition.operands[0] if isinstance(condition, Not) else condition
+    rows = condition.rows if isinstance(condition, Quantified) and condition.is_in else tested
+    if not isinstance(rows, SubQuery) or context.must_run_once(query := rows.query):
+        return condition
+    if isinstance(query, Select):
+        where = changed(query.where, lambda conditions: [_with_value(each, passed) for each in conditions])
+        query = query if where is query.where else replace(query, where=where)
+    if rows is not tested and (value := values.get(column_of(condition.operands[0]) or "")) is not None:
+        own = column(query.columns[0], rows.type, nullable=True)
+        if have_one_equality(condition.operands[0].type, own.type):
+            query = _with_condition(query, comparison(Comparator.EQ, own, value).with_type(BOOL, nullable=True)) or query
+    return rewritten(condition, lambda part: rows.with_query(query) if part is rows else None)
 
 
 def _is_one_row(table: BaseSource, pinned: Set[str]) -> bool:
@@ -375,14 +382,22 @@ def condition_below(select: Select, condition: Scalar) -> Scalar | None:
     if not stays_small([condition], outputs):
         return None
     below = with_columns(condition, outputs)
-    if (select.limit and not (is_barrier(select.limit) and is_harmless(below))) or (is_grouped(select) and not group_columns(select)):
+    if select.limit and not (is_barrier(select.limit) and is_harmless(below)):
         return None
-    # The condition must keep or drop whole groups and partitions, and all rows that DISTINCT ON takes for the same.
+    return below if _keeps_groups_whole(select, condition, values) else None
+
+
+def _keeps_groups_whole(select: Select, condition: Scalar, values: Sequence[Scalar]) -> bool:
+    """Tell whether a condition on some values keeps or drops whole groups and partitions, and all rows that DISTINCT ON takes as one."""
+    if is_grouped(select) and not group_columns(select):
+        return False
     partitions = [list(node.over.partition) for node in window_calls(*select.results) if node.over]
-    partitions += [[with_columns(key, outputs) for key in select.distinct_on]] if select.distinct_on else []
+    if select.distinct_on:
+        outputs = dict(select.outputs)
+        partitions.append([with_columns(key, outputs) for key in select.distinct_on])
     if not all(any(_is_key(value, key) for key in keys) for keys in partitions for value in values):
-        return None
-    return below if not (partitions or select.group) or is_harmless(condition) or all(map(_has_one_spelling, values)) else None
+        return False
+    return not (partitions or select.group) or is_harmless(condition) or all(map(_has_one_spelling, values))
 
 
 def _is_key(value: Scalar, key: Scalar) -> bool:

@@ -1,7 +1,7 @@
 """The rules that take a query out of WITH or FROM, and into the block that uses it."""
 
 from collections import Counter
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped, window_calls
@@ -62,19 +62,12 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
     def expanded(each: Relational) -> Relational:
         if not isinstance(each, CteReference) or each.target not in inlined:
             return each
-        query = inlined[each.target] if uses[each.target] == 1 else copied(inlined[each.target], context)
-        outputs = [Output(name, column(own, context.types[own], nullable=True)) for name, own in zip(each.columns, query.columns)]
-        rows = Derived(query, each.target if uses[each.target] == 1 else f"of_{each.name}")
-        return Derived(Select(tuple(outputs) or filler(f"in_{each.name}"), rows), each.name)
+        return _in_place_of(each, inlined[each.target], context, is_only_use=uses[each.target] == 1)
 
     for cte in node.ctes:
         if context.reaches_effects(cte):
             context.materialised.add(cte.name)
-        elif not (cte.recursion or cte.is_materialized) and context.types.keys() >= set(cte.query.columns):
-            # The binder repeats some scalars with their sub-queries.  Such a use stands in several places under one name.
-            are_apart = uses[cte.name] == 1 or len({each.name for each in references if each.target == cte.name}) == uses[cte.name]
-            if uses[cte.name] != 1 and not (cte.is_materialized is False and are_apart):
-                continue
+        elif _may_inline(cte, uses[cte.name], references, context):
             query, count = transformed(cte.query, expanded), uses[cte.name]
             if _height(query) > INLINED_HEIGHT_MAX or (count > 1 and count * len(relations_in(query)) > COPIED_NODES_MAX):
                 too_large.add(cte.name)
@@ -84,6 +77,25 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
     apart = context.materialised | too_large
     kept = tuple([_materialised(cte) if cte.name in apart else cte for cte in node.ctes if cte.name not in inlined])
     return node if kept == node.ctes else transformed(replace(node, ctes=kept), expanded)
+
+
+def _may_inline(cte: CommonTable, use_count: int, references: Sequence[CteReference], context: Context) -> bool:
+    """Tell whether a query of WITH without effects may replace its uses, whatever its size.  references: to any query of WITH."""
+    if cte.recursion or cte.is_materialized or not context.types.keys() >= set(cte.query.columns):
+        return False
+    if use_count == 1:
+        return True
+    # The binder repeats some scalars with their sub-queries.  Such a use stands in several places under one name.
+    are_apart = len({each.name for each in references if each.target == cte.name}) == use_count
+    return cte.is_materialized is False and are_apart
+
+
+def _in_place_of(reference: CteReference, query: Query, context: Context, *, is_only_use: bool) -> Derived:
+    """Return the item that gives the rows of a query of WITH, or of a copy, under the names of a reference."""
+    query = query if is_only_use else copied(query, context)
+    outputs = [Output(name, column(own, context.types[own], nullable=True)) for name, own in zip(reference.columns, query.columns)]
+    rows = Derived(query, reference.target if is_only_use else f"of_{reference.name}")
+    return Derived(Select(tuple(outputs) or filler(f"in_{reference.name}"), rows), reference.name)
 
 
 def _height(query: Query) -> int:
@@ -165,9 +177,9 @@ def _merged(select: Select, at: int, context: Context) -> Select | None:
     joins = [Join(select.items[0]), *select.joins]
     item, side, on = joins[at]
     inner = make_joins_inner(item.query, context) if isinstance(item, Derived) and side is JoinSide.INNER else None
-    if not isinstance(inner, Select) or inner.first is None or not inner.is_plain or is_grouped(inner) or window_calls(*inner.values):
+    if not isinstance(inner, Select) or inner.first is None or not _only_joins_and_filters(inner):
         return None
-    if has_volatile(inner) or has_effects(inner) or (at and any(join.side.extends_left for join in inner.joins)):
+    if at and any(join.side.extends_left for join in inner.joins):
         return None
     # The conditions of a later item with a left join must go to WHERE.  Only a LATERAL one gains by that.
     has_left_join = any(join.side.extends_right for join in inner.joins)
@@ -175,12 +187,7 @@ def _merged(select: Select, at: int, context: Context) -> Select | None:
         return None
     used = column_names([*select.scalars(), *select.items[at + 1 :]])
     renamed = {name: value for name, value in inner.outputs if name in used}
-    # Keys of GROUP BY must stay different columns of the block.
-    names = [*map(column_of, renamed.values()), *(inner.item_columns if inner.is_star else ())]
-    are_columns = len(set(names)) == len(names) and set(inner.item_columns).issuperset(names)
-    if not are_columns and not _may_substitute(select, inner, renamed.values()):
-        return None
-    if not are_columns and not stays_small(scalars_in(select), renamed):
+    if not _may_replace_outputs(select, inner, renamed):
         return None
     own, where = [Join(inner.first), *inner.joins], select.where
     if at and not has_left_join:
@@ -193,6 +200,21 @@ def _merged(select: Select, at: int, context: Context) -> Select | None:
         return renamed.get(part.name) if isinstance(part, ColumnRef) else None
 
     return with_scalars_rewritten(replace(select, first=first.item, joins=tuple(later), where=where), rename)
+
+
+def _only_joins_and_filters(select: Select) -> bool:
+    if not select.is_plain or is_grouped(select) or window_calls(*select.values):
+        return False
+    return not has_volatile(select) and not has_effects(select)
+
+
+def _may_replace_outputs(select: Select, inner: Select, outputs: Mapping[str, Scalar]) -> bool:
+    """Tell whether a SELECT may use the values of some outputs of an item in place of their names."""
+    # Keys of GROUP BY must stay different columns of the block.
+    names = [*map(column_of, outputs.values()), *(inner.item_columns if inner.is_star else ())]
+    if len(set(names)) == len(names) and set(inner.item_columns).issuperset(names):
+        return True
+    return _may_substitute(select, inner, outputs.values()) and stays_small(scalars_in(select), outputs)
 
 
 def _is_lateral(select: Select, inner: Select) -> bool:

@@ -69,13 +69,9 @@ def _first_rows(select: Select, window: Scalar, count: Scalar, context: Context)
     if select.first is None or select.is_star or select.counts or select.distinct_on or is_grouped(select):
         return None
     order = window.over.order
-    for each in window_calls(*select.results):
-        if each.name not in _NUMBERING or each.over is None or each.over.partition or not _are_one_order(each.over.order, order):
-            return None
-    if has_query(window) or has_volatile(select) or has_effects(select) or not context.knows(count):
+    if not all(_numbers_all_rows(each, order) for each in window_calls(*select.results)):
         return None
-    value = compile_scalar(count, {})
-    if not context.assumptions.observe(lambda parameters: isinstance(found := value((), parameters), int) and 0 <= found <= ROWS_MAX):
+    if has_query(window) or has_volatile(select) or has_effects(select) or not _can_be_limit(count, context):
         return None
     if window.name != "row_number":
         return _up_to_last_peer(select, order, count, context, is_dense=window.name == "dense_rank")
@@ -83,6 +79,20 @@ def _first_rows(select: Select, window: Scalar, count: Scalar, context: Context)
     outputs = [Output(own, column_for(own, used[own])) for own in select.item_columns if own in used]
     rows = replace(select.only_rows(outputs or filler(f"{name}_row")), order=order, limit=count)
     return select.reading(Derived(rows, name))
+
+
+def _numbers_all_rows(window: AggregateCall, order: Sequence[SortKey]) -> bool:
+    """Tell whether a window function numbers the rows in an order, without PARTITION BY."""
+    over = window.over
+    return window.name in _NUMBERING and over is not None and not over.partition and _are_one_order(over.order, order)
+
+
+def _can_be_limit(count: Scalar, context: Context) -> bool:
+    """Tell whether a count is a valid LIMIT of at most ROWS_MAX in this run, and assume the same of later runs."""
+    if not context.knows(count):
+        return False
+    value = compile_scalar(count, {})
+    return bool(context.assumptions.observe(lambda parameters: isinstance(found := value((), parameters), int) and 0 <= found <= ROWS_MAX))
 
 
 def _are_one_order(ours: Sequence[SortKey], theirs: Sequence[SortKey]) -> bool:

@@ -1,6 +1,6 @@
 """The rules that remove what a query does not need: a clause, a sub-query, a join, or a column."""
 
-from collections.abc import Mapping, Set
+from collections.abc import Mapping, Sequence, Set
 from typing import Any
 
 from dsdb.sql.bind.queries.scope import BaseSource
@@ -162,13 +162,10 @@ def _with_extreme(exists: Scalar, context: Context) -> Scalar | None:
     source, bound = context.filterable(query.first), query.where
     if source is None or source.conditions() or not isinstance(bound, Comparison) or context.must_run_once(query):
         return None
-    if bound.operator is Comparator.EQ or bound.operator not in MIRRORED:
+    if (found := _outer_bound(bound, source)) is None:
         return None
-    is_mirrored = column_of(bound.operands[1]) in source.positions
-    operator, (own, outer) = (MIRRORED[bound.operator], bound.operands[::-1]) if is_mirrored else (bound.operator, bound.operands)
-    if not (isinstance(own, ColumnRef) and isinstance(outer, ColumnRef)) or outer.name in source.positions:
-        return None
-    if own.type.is_row or not have_one_equality(own.type, outer.type) or not _leads_index(source, own.name, context):
+    own, operator, outer = found
+    if not _leads_index(source, own.name, context):
         return None
     is_greatest, output = operator in (Comparator.GT, Comparator.GE), Output(context.new_name("extreme"), own)
     order = SortKey(own, is_greatest, nulls_first=is_greatest)
@@ -177,6 +174,17 @@ def _with_extreme(exists: Scalar, context: Context) -> Scalar | None:
     first = Select((output,), query.first, where=negated(null_test(own)) if has_nulls else None, order=(order,), limit=constant(1, BIGINT))
     context.types[output.name] = own.type
     return comparison(operator, sub_query(SubQueryKind.VALUE, first, own.type), outer)
+
+
+def _outer_bound(bound: Comparison, source: BaseSource) -> tuple[ColumnRef, Comparator, ColumnRef] | None:
+    """Read a comparison as `own < outer`, or with ≤, > or ≥, between a table's column and an outer one that has the same order."""
+    if bound.operator is Comparator.EQ or bound.operator not in MIRRORED:
+        return None
+    is_mirrored = column_of(bound.operands[1]) in source.positions
+    operator, (own, outer) = (MIRRORED[bound.operator], bound.operands[::-1]) if is_mirrored else (bound.operator, bound.operands)
+    if not (isinstance(own, ColumnRef) and isinstance(outer, ColumnRef)) or outer.name in source.positions:
+        return None
+    return None if own.type.is_row or not have_one_equality(own.type, outer.type) else (own, operator, outer)
 
 
 def _leads_index(source: BaseSource, name: str, context: Context) -> bool:
@@ -264,16 +272,24 @@ def _matches_once(join: Join, context: Context) -> bool:
         return True
     if join.on is None:
         return False
-    own, filters = set(join.item.columns), context.sources[join.item.name].filters if isinstance(join.item, TableInput) else []
+    filters = context.sources[join.item.name].filters if isinstance(join.item, TableInput) else []
+    pinned = _pinned_columns([*conjuncts_of(join.on), *filters], set(join.item.columns))
+    return any(key <= pinned for key in _unique_keys(join.item, context))
+
+
+def _pinned_columns(conditions: Sequence[Scalar], own: Set[str]) -> set[str]:
+    """Return those of an item's columns that some conditions equate with a value from outside the item."""
     pinned = set()
-    for condition in [*conjuncts_of(join.on), *filters]:
+    for condition in conditions:
         sides = condition.operands if comparator_of(condition) is Comparator.EQ and not has_volatile(condition) else ()
         for side, other in zip(sides, sides[::-1]):
             while isinstance(side, Cast) and keeps_order(side.operands[0].type, side.type):
                 side = side.operands[0]
-            if isinstance(side, ColumnRef) and side.name in own and own.isdisjoint(column_names([other])):
-                pinned |= {side.name} if compare_alike(side.type, other.type, only_equality=True) else set()
-    return any(key <= pinned for key in _unique_keys(join.item, context))
+            if not isinstance(side, ColumnRef) or side.name not in own:
+                continue
+            if own.isdisjoint(column_names([other])) and compare_alike(side.type, other.type, only_equality=True):
+                pinned.add(side.name)
+    return pinned
 
 
 def _unique_keys(item: Item, context: Context) -> list[set[str | None]]:

@@ -192,11 +192,10 @@ def _of_choice(node: Case | Coalesce, columns: Mapping[str, Scaled]) -> Scaled |
     results, tested = (node.results, node.conditions) if isinstance(node, Case) else (node.operands, node.operands[:-1])
     if any(isinstance(each, Case | Coalesce | SubQuery) for each in own_nodes(*tested)) or has_volatile(node):
         return None
-    found = [_NULL if isinstance(each, Constant) and each.value is None else _scaled(each, columns) for each in results]
-    numbers = [each for each in found if each is not None]
-    sizes = [precision_and_scale(each.value.type) for each in numbers]
-    scale = max([own for _, own in sizes], default=0)
-    if len(numbers) < len(found) or (precision := max([digits - own for digits, own in sizes]) + scale) > _DIGITS_MAX:
+    if (numbers := _all_scaled(results, columns)) is None:
+        return None
+    precision, scale = _common_size(numbers)
+    if precision > _DIGITS_MAX:
         return None
     if isinstance(node, Case):
         conditions = [with_scaled_values(each, columns) for each in tested]
@@ -206,9 +205,23 @@ def _of_choice(node: Case | Coalesce, columns: Mapping[str, Scaled]) -> Scaled |
     def chosen(values: Sequence[Scalar]) -> Scalar:
         return case_of(zip(conditions, values), values[-1], values[-1].type) if conditions else values[-1]
 
-    has_scales = any(each.scale or own != scale for each, (_, own) in zip(numbers, sizes) if each is not _NULL)
+    has_scales = any(each.scale or precision_and_scale(each.value.type)[1] != scale for each in numbers if each is not _NULL)
     value = chosen([cast_of(each.value, decimal_of(precision, scale)) for each in numbers])
     return Scaled(value, chosen(list(map(_scale_of, numbers))) if has_scales else None)
+
+
+def _all_scaled(values: Sequence[Scalar], columns: Mapping[str, Scaled]) -> list[Scaled] | None:
+    """Return some values, which may be NULL, as numbers; None if one of them needs a text."""
+    found = [_NULL if isinstance(each, Constant) and each.value is None else _scaled(each, columns) for each in values]
+    numbers = [each for each in found if each is not None]
+    return numbers if len(numbers) == len(found) else None
+
+
+def _common_size(numbers: Sequence[Scaled]) -> tuple[int, int]:
+    """Return the least precision and scale that hold all of some numbers."""
+    sizes = [precision_and_scale(each.value.type) for each in numbers]
+    scale = max([own for _, own in sizes])
+    return max([digits - own for digits, own in sizes]) + scale, scale
 
 
 def _of_arithmetic(node: Call, columns: Mapping[str, Scaled]) -> Scaled | None:

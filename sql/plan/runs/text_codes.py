@@ -20,7 +20,7 @@ from dsdb.sql.ir.rewriting import column_names, nodes_in
 from dsdb.sql.ir.scalars import ColumnRef, sorted_values
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.runs.stages import scan_name
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.sql_type import SqlType, TypeName
 
 CODED_ROWS_MIN = 100_000
 """Smaller tables gain nothing."""
@@ -89,11 +89,16 @@ def _only_grouped(plan: SelectPlan) -> dict[str, list[int]]:
     for name in _names(tree.group):
         places = [place for place, output in enumerate(outputs) if output == name]
         aliases = [tree.outputs[place].name for place in places]
-        are_texts = all(type_.name in _TEXTS and not type_.has_key_bytes for type_ in [plan.columns[place].type for place in places])
+        are_texts = all(_is_ordered_by_bytes(plan.columns[place].type) for place in places)
         is_plain = uses[name] == 1 + len(places) and all(uses[alias] == sorted_by[alias] for alias in aliases)
         if places and are_texts and is_plain and name in shipped:
             found[name] = places
     return found
+
+
+def _is_ordered_by_bytes(type_: SqlType) -> bool:
+    """Tell whether a type is a text that compares by its own bytes."""
+    return type_.name in _TEXTS and not type_.has_key_bytes
 
 
 def _names(nodes: Iterable[GroupElement]) -> list[str]:

@@ -229,17 +229,9 @@ def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuer
         return by_rows if executor is Executor.ROWS else in_duckdb()
     operators = walk_plan(by_rows)
     scans = [each for each in operators if isinstance(each, Scan)]
-    are_listed, has_pairs = True, False
-    for scan in scans:
-        if scan.nearest is not None and scan.nearest.is_correlated:
-            # DuckDB would compare each outer row with all rows.
-            return by_rows
-        are_listed = are_listed and scan.access.is_point and not scan.access.has_array
-        has_pairs = has_pairs or bool(scan.in_duckdb.pairs)
-    is_cheap = by_rows.estimate.cost <= DUCKDB_COST or len(scans) == 1
-    is_bounded = _UNBOUNDED.isdisjoint(map(type, operators))
-    if are_listed and is_cheap and is_bounded and all(each.estimate.is_single for each in operators if isinstance(each, PartitionScan)):
+    if _is_always_best(by_rows, operators, scans):
         return by_rows
+    has_pairs = any(scan.in_duckdb.pairs for scan in scans)
     budget = int(round(_duckdb_cost(query, operators, scope), -2))
     excess = by_rows.estimate.cost / budget / (JOIN_ERROR if has_pairs else 1)
     duckdb_runs = 0 if excess <= 1 or _has_assumed_sizes(by_rows, scope) else min(math.ceil(excess), FIRST_RUNS_MAX)
@@ -255,6 +247,20 @@ def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuer
         duckdb_runs=duckdb_runs,
         may_end_early=duckdb_runs > 0 and not scope.planning.options.is_rewritten and _may_end_early(by_rows),
     )
+
+
+def _is_always_best(plan: Operator, operators: Sequence[Operator], scans: Sequence[Scan]) -> bool:
+    """Tell whether DuckDB cannot beat a plan with these operators: it reads listed keys, or searches a vector index for each row."""
+    are_listed = True
+    for scan in scans:
+        if scan.nearest is not None and scan.nearest.is_correlated:
+            # DuckDB would compare each outer row with all rows.
+            return True
+        are_listed = are_listed and scan.access.is_point and not scan.access.has_array
+    is_cheap = plan.estimate.cost <= DUCKDB_COST or len(scans) == 1
+    if not (are_listed and is_cheap and _UNBOUNDED.isdisjoint(map(type, operators))):
+        return False
+    return all(each.estimate.is_single for each in operators if isinstance(each, PartitionScan))
 
 
 def _gets_join_keys(scan: Scan, scope: Scope) -> bool:
@@ -322,29 +328,49 @@ def _duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> f
     pairs = _pairs(plan, 1.0, scope, as_of) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST else 1)
     cells, cost = dict[str, float](), DUCKDB_COST + pairs / DUCKDB_PAIRS
     for each in operators:
-        cost += each.own_cost if isinstance(each, DuckdbQuery) else DUCKDB_COST if isinstance(each, DuckdbStep) else 0.0
-        if isinstance(each, PartitionScan):
-            of_leaf = max([scan.in_duckdb.cells for scan in walk_plan(each.sample) if isinstance(scan, Scan)], default=0.0)
-            cost += (each.count - 1) * (DUCKDB_PARTITION_COST + of_leaf / DUCKDB_CELLS)
-        if isinstance(each, VirtualScan):
+        if isinstance(each, Scan):
+            cost += max(len(each.wanted) - NARROW_COLUMNS, 0) * DUCKDB_COLUMN_COST
+            cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_duckdb.cells or _cells_of_lookup(each, scope))
+            if each.search is not None or each.nearest is not None:
+                cost += _cost_without_index(each, scope)
+        elif isinstance(each, PartitionScan):
+            cost += _cost_of_further_partitions(each)
+        elif isinstance(each, VirtualScan):
             cells[each.input_name] = layout_of(each.table).rows * DUCKDB_CELLS
-        if not isinstance(each, Scan):
-            continue
-        cost += max(len(each.wanted) - NARROW_COLUMNS, 0) * DUCKDB_COLUMN_COST
-        cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_duckdb.cells or _cells_of_lookup(each, scope))
-        statistics = scope.planning.statistics_of(each.table) if each.search or each.nearest else None
-        if each.search is not None:
-            rows = UNCOUNTED_ROWS if statistics is None else statistics.rows
-            cost += rows if each.search.is_slow_in_duckdb else rows / SEARCHED_ROWS
-        if each.nearest is not None and statistics is not None:
-            cost += statistics.rows / DUCKDB_DISTANCES
+        elif isinstance(each, DuckdbQuery):
+            cost += each.own_cost
+        elif isinstance(each, DuckdbStep):
+            cost += DUCKDB_COST
     cost += DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
-    # The estimate of the plan lacks the pairs of common values too, so they count only if it is likely to stop before them.
     if isinstance(query, Select) and Limit in map(type, operators):
-        may_stop = plan.estimate.cost < cost or (query.limit is not None and not is_grouped(query))
-        if may_stop and _looks_up_common_values(operators, scope):
-            cost += common_pairs(query, scope) * JOINED_ROW_PAIRS / DUCKDB_PAIRS
+        cost += _cost_of_common_pairs(query, operators, cost, scope)
     return cost
+
+
+def _cost_without_index(scan: Scan, scope: Scope) -> float:
+    """Return what it costs DuckDB to test each row of a table, where a scan uses inverted indexes or a vector index."""
+    statistics, cost = scope.planning.statistics_of(scan.table), 0.0
+    if scan.search is not None:
+        rows = UNCOUNTED_ROWS if statistics is None else statistics.rows
+        cost += rows if scan.search.is_slow_in_duckdb else rows / SEARCHED_ROWS
+    if scan.nearest is not None and statistics is not None:
+        cost += statistics.rows / DUCKDB_DISTANCES
+    return cost
+
+
+def _cost_of_further_partitions(scan: PartitionScan) -> float:
+    """Return what DuckDB pays for the partitions besides the one whose plan is the sample."""
+    cells = max([each.in_duckdb.cells for each in walk_plan(scan.sample) if isinstance(each, Scan)], default=0.0)
+    return (scan.count - 1) * (DUCKDB_PARTITION_COST + cells / DUCKDB_CELLS)
+
+
+def _cost_of_common_pairs(select: Select, operators: Sequence[Operator], other_cost: float, scope: Scope) -> float:
+    """Return what DuckDB pays to join common values that a plan with a LIMIT may never reach.  other_cost: its cost without these."""
+    # The estimate of the plan lacks the pairs of common values too, so they count only if it is likely to stop before them.
+    may_stop = operators[0].estimate.cost < other_cost or (select.limit is not None and not is_grouped(select))
+    if not may_stop or not _looks_up_common_values(operators, scope):
+        return 0.0
+    return common_pairs(select, scope) * JOINED_ROW_PAIRS / DUCKDB_PAIRS
 
 
 def _looks_up_common_values(operators: Sequence[Operator], scope: Scope) -> bool:
@@ -375,15 +401,7 @@ def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer
     as_of: the tables that it sorts instead.  outer: gives a row for each run.
     """
     if isinstance(operator, Scan):
-        if outer is not None and _finds_neighbours(operator):
-            # DuckDB may look for the neighbours of all outer rows, before a join or a LIMIT drops most of them.
-            sources = [scope.planning.sources[each.input_name] for each in walk_plan(outer) if isinstance(each, Scan)]
-            runs = max([runs, *[own_read(each, scope).plan.estimate.rows for each in sources if each.tree is None]])
-        if operator.input_name in as_of:
-            source_table = scope.planning.sources[operator.input_name]
-            rows = operator.in_duckdb.pairs if source_table.tree else own_read(source_table, scope).plan.estimate.rows
-            return (runs + rows) * SORTED_ROW_PAIRS + rows * cells_of_row(operator.table, operator.wanted) * SORTED_CELL_PAIRS
-        return runs * operator.in_duckdb.pairs
+        return _pairs_of_scan(operator, runs, scope, as_of, outer)
     source = operator.source if isinstance(operator, Unary) else None
     each_row, pairs = runs if source is None else runs * source.estimate.rows, 0.0
     if (isinstance(operator, NestedLoop) and not operator.arguments.columns) or (isinstance(operator, HashJoin) and not operator.keys):
@@ -401,6 +419,18 @@ def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer
         else:
             pairs += _pairs(part, runs, scope, as_of, outer)
     return pairs
+
+
+def _pairs_of_scan(scan: Scan, runs: float, scope: Scope, as_of: Set[str], outer: Operator | None) -> float:
+    if outer is not None and _finds_neighbours(scan):
+        # DuckDB may look for the neighbours of all outer rows, before a join or a LIMIT drops most of them.
+        sources = [scope.planning.sources[each.input_name] for each in walk_plan(outer) if isinstance(each, Scan)]
+        runs = max([runs, *[own_read(each, scope).plan.estimate.rows for each in sources if each.tree is None]])
+    if scan.input_name not in as_of:
+        return runs * scan.in_duckdb.pairs
+    source = scope.planning.sources[scan.input_name]
+    rows = scan.in_duckdb.pairs if source.tree else own_read(source, scope).plan.estimate.rows
+    return (runs + rows) * SORTED_ROW_PAIRS + rows * cells_of_row(scan.table, scan.wanted) * SORTED_CELL_PAIRS
 
 
 def _distinct_runs(arguments: Arguments, runs: float, scope: Scope) -> float:

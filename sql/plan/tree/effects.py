@@ -8,7 +8,7 @@ SELECT a FROM t WHERE key = 7 FOR UPDATE           Project a ◀─ a Scan that 
 """
 
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 import msgspec
@@ -48,13 +48,9 @@ COUNT_MAX = 1 << 60
 
 def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
     """Plan a SELECT whose outputs have effects as a projection of a query without them; None if other clauses need these outputs."""
-    late = {name for name, value in select.outputs if scope.has_effects(value)}
-    if not late or select.is_star or select.first is None or (select.is_distinct and not select.distinct_on):
+    if (late := _late_outputs(select, scope)) is None:
         return None
-    sorted_by, planning = column_names([*sorted_values(select.order), *select.distinct_on]), scope.planning
-    if not late.isdisjoint(sorted_by):
-        return None
-    late |= {name for name, value in select.outputs if name not in sorted_by and any(map(reads_session, nodes_in(value)))}
+    planning = scope.planning
     own, inner = set(select.item_columns), {name: value for name, value in select.outputs if name not in late}
 
     def lifted(node: Scalar, is_nested: bool) -> Scalar | None:
@@ -75,6 +71,17 @@ def plan_calls_last(select: Select, scope: Scope) -> Operator | None:
     # Volatile counts must be evaluated only once.
     end = None if limit is None or any(map(has_volatile, select.counts)) else _end_of(limit, select.offset)
     return limited(projected(scope.plan(replace(below, limit=end, offset=None)), outputs, scope), limit, select.offset, scope)
+
+
+def _late_outputs(select: Select, scope: Scope) -> set[str] | None:
+    """Return the names of the outputs that have effects, or may see them.  None if none has any, or if other clauses need one."""
+    late = {name for name, value in select.outputs if scope.has_effects(value)}
+    if not late or select.is_star or select.first is None or (select.is_distinct and not select.distinct_on):
+        return None
+    sorted_by = column_names([*sorted_values(select.order), *select.distinct_on])
+    if not late.isdisjoint(sorted_by):
+        return None
+    return late | {name for name, value in select.outputs if name not in sorted_by and any(map(reads_session, nodes_in(value)))}
 
 
 def _end_of(limit: Scalar, offset: Scalar) -> Scalar:
@@ -139,25 +146,13 @@ def locking_scan(plan: Operator, wait: RowWait, strength: LockStrength, *, is_fo
 
 
 def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, ...], scope: Scope) -> Operator:
+    """Plan a search for the keys of candidates, and the query that reads the rows of one candidate."""
     select = replace(select, limit=None) if is_barrier(select.limit) else select
     order, planning = written_order(select), scope.planning
     candidates = replace(select.only_rows(keys), order=order, limit=parameter(scope.count + 1, BIGINT))
-    own_columns = set(select.item_columns)
-    # A sub-query that locks the same rows for each candidate runs once, in the search.
-    locking = [each for each in select.sub_queries if is_effect(each) and own_columns.isdisjoint(free_columns(each))]
-    settled = [part for part in conjuncts_of(select.where) if any(node is each for node in own_nodes(part) for each in locking)]
-    rest = with_scalars_rewritten(candidates, lambda node: constant(None, node.type) if any(node is each for each in locking) else None)
-    if _changes(replace(candidates, where=None)) or _changes(rest):
-        raise FeatureNotSupportedError(
-            "SKIP LOCKED is not supported in a query whose conditions or order have locks or effects for each row",
-            hint="Put these into a query of WITH.",
-        )
-    values = [parameter(number, key.value.type) for number, key in enumerate(keys, scope.count + 1)]
-    # The operands of a partition key may be NULL.
-    partitioned = {name for each in tables if each.tree is not None for name in each.key}
-    tests = [Comparator.NOT_DISTINCT if key.name in partitioned and key.value.is_nullable else Comparator.EQ for key in keys]
-    pinned = [comparison(test, key.value, value) for test, key, value in zip(tests, keys, values)]
-    where = conjunction([*pinned, *(part for part in conjuncts_of(select.where) if not any(part is each for each in settled))])
+    settled = _settled_conditions(select, candidates)
+    repeated = [part for part in conjuncts_of(select.where) if not any(part is each for each in settled)]
+    where = conjunction([*_key_conditions(keys, tables, scope.count + 1), *repeated])
     own = [Output(name, planning.column(name)) for name in select.item_columns if name in planning.used]
     rows = replace(select.only_rows(own), where=where)
     found = msgspec.structs.replace(scope, count=scope.count + 1).plan(candidates)
@@ -178,6 +173,35 @@ def _skip_locked(select: Select, keys: list[Output], tables: tuple[LockedTable, 
         has_effects=bool(settled) or any(cte.has_effects for cte in scope.ctes_in(candidates)),
     )
     return finished(locked, select, scope, order if is_sorted else ())
+
+
+def _settled_conditions(select: Select, candidates: Select) -> list[Scalar]:
+    """Return the conjuncts that only the search for candidates tests.  Raises FeatureNotSupportedError if it has other effects."""
+    own_columns = set(select.item_columns)
+    # A sub-query that locks the same rows for each candidate runs once, in the search.
+    locking = [each for each in select.sub_queries if is_effect(each) and own_columns.isdisjoint(free_columns(each))]
+
+    def is_locking(node: Scalar) -> bool:
+        return any(node is each for each in locking)
+
+    rest = with_scalars_rewritten(candidates, lambda node: constant(None, node.type) if is_locking(node) else None)
+    if _changes(replace(candidates, where=None)) or _changes(rest):
+        raise FeatureNotSupportedError(
+            "SKIP LOCKED is not supported in a query whose conditions or order have locks or effects for each row",
+            hint="Put these into a query of WITH.",
+        )
+    return [part for part in conjuncts_of(select.where) if any(map(is_locking, own_nodes(part)))]
+
+
+def _key_conditions(keys: Sequence[Output], tables: Sequence[LockedTable], first_number: int) -> list[Scalar]:
+    """Return the conditions that pin the keys of locked tables to consecutive parameters."""
+    # The operands of a partition key may be NULL.
+    partitioned = {name for table in tables if table.tree is not None for name in table.key}
+    conditions: list[Scalar] = []
+    for number, (name, value) in enumerate(keys, first_number):
+        comparator = Comparator.NOT_DISTINCT if name in partitioned and value.is_nullable else Comparator.EQ
+        conditions.append(comparison(comparator, value, parameter(number, value.type)))
+    return conditions
 
 
 def _changes(select: Select) -> bool:

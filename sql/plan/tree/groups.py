@@ -59,12 +59,9 @@ def windowed(source: Operator, windows: Mapping[str, AggregateCall], scope: Scop
     """
     left, order = dict(windows), list(given)
     if not all(_is_by_rows(node, scope) and _suits_rows(node, scope) for node in windows.values()):
-        used = {
-            name: scope.planning.column(name) for name in source.columns if name in scope.planning.used and name in scope.planning.types
-        }
         # Only the row executor has users' aggregates.
         left = {name: node for name, node in windows.items() if node.reduction is not None}
-        source = duckdb_step(source, used | {name: node for name, node in windows.items() if name not in left}, scope)
+        source = _windowed_in_duckdb(source, {name: node for name, node in windows.items() if name not in left}, scope)
         given = order = []
     while left:
         first = next(iter(left.values()))
@@ -85,9 +82,20 @@ def windowed(source: Operator, windows: Mapping[str, AggregateCall], scope: Scop
             presorted=len(given),
         )
         given = ()
-    # A key that stands in both PARTITION BY and ORDER BY decides nothing the second time.
+    return source, _without_repeated_columns(order)
+
+
+def _windowed_in_duckdb(source: Operator, windows: Mapping[str, AggregateCall], scope: Scope) -> Operator:
+    """Let DuckDB add the values of calls with OVER to the columns of a plan that the statement uses."""
+    planning = scope.planning
+    used = {name: planning.column(name) for name in source.columns if name in planning.used and name in planning.types}
+    return duckdb_step(source, {**used, **windows}, scope)
+
+
+def _without_repeated_columns(order: Sequence[SortKey]) -> Order:
+    """Keep the first key of each column.  One that stands in both PARTITION BY and ORDER BY decides nothing the second time."""
     columns = [column_of(each.value) for each in order]
-    return source, tuple([each for at, each in enumerate(order) if columns[at] is None or columns[at] not in columns[:at]])
+    return tuple([each for at, each in enumerate(order) if columns[at] is None or columns[at] not in columns[:at]])
 
 
 def over_of(window: AggregateCall) -> Over:

@@ -98,6 +98,17 @@ class _Item(NamedTuple):
     """The columns of other items that it or its ON names."""
 
 
+class _HashConditions(NamedTuple):
+    """The conditions of a hash or merge join.
+
+    own: those that filter the item alone.  keys: the sides of equalities, the outer one first.  rest: those tested on each pair of rows.
+    """
+
+    own: Sequence[_Condition]
+    keys: Sequence[tuple[Scalar, Scalar]]
+    rest: Sequence[Scalar]
+
+
 class _Joined(NamedTuple):
     """The plan of some items, with their columns.  items, conditions: the numbers of those that are left."""
 
@@ -411,43 +422,55 @@ class _JoinSearch:
 
     def _hash_and_merge_joins(self, outer: Operator, at: int, on: Sequence[_Condition], rows: float | None) -> list[Operator]:
         """rows: those of the nested loop, if there is one.  Its estimate has seen the join's conditions at the item's tables."""
-        item, scope = self._items[at], self._scope
+        item, scope, conditions = self._items[at], self._scope, self._hash_conditions(at, on)
+        plans: list[Operator] = [self._hash_join(outer, self._plan(at, conditions.own, WHOLE, scope), item, conditions, rows)]
+        merged = next((pair for pair in conditions.keys if self._order and _may_merge(pair, self._order[0].value)), None)
+        if merged is not None and item.may_repeat and scope.is_trial and outer.estimate.rows * self._share >= MERGED_ROWS_MIN:
+            keys = [merged, *[pair for pair in conditions.keys if pair is not merged]]
+            with suppress(NoOrderError):
+                plans.append(self._merge_join(outer, at, conditions._replace(keys=keys), rows))
+        return plans
+
+    def _hash_conditions(self, at: int, on: Sequence[_Condition]) -> _HashConditions:
+        item = self._items[at]
         own = [each for each in on if each.names <= item.names and item.kind is not JoinKind.FULL]
         others = [each for each in on if not any(each is other for other in own)]
         sides = [each.sides[at] if at in each.sides else each.sides.setdefault(at, self._sides(each.node, item)) for each in others]
-        pairs, rest = list(filter(None, sides)), [each.node for each, pair in zip(others, sides) if pair is None]
+        rest = [each.node for each, pair in zip(others, sides) if pair is None]
+        return _HashConditions(own, list(filter(None, sides)), rest)
 
-        def joined(inner: Operator, pairs: Sequence[tuple[Scalar, Scalar]]) -> HashJoin:
-            columns, ours, theirs = outer.columns + inner.columns, outer.estimate, inner.estimate
-            conditions = tuple([plan_scalar(each, columns, scope) for each in rest])
-            count = (max(ours.rows, theirs.rows) if rows is None else rows) if pairs else ours.rows * theirs.rows
-            is_single = ours.is_single and (item.kind.only_filters or (theirs.is_single and item.kind is not JoinKind.FULL))
-            builds_late = item.may_repeat and theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN)
-            build = (theirs.cost + theirs.rows) * (LATE_VALUE_SHARE if builds_late and theirs.rows <= 1 else 1.0)
-            estimate = with_scalars(Estimate(count, ours.cost + build + max(count, ours.rows), ours.startup + build, is_single), conditions)
-            return HashJoin(
-                columns=outer.columns if item.kind.only_filters else columns,
-                estimate=estimate if rows is None else estimate._replace(rows=rows),
-                source=outer,
-                inner=inner,
-                keys=tuple([(self._key(ours, outer), self._key(theirs, inner)) for ours, theirs in pairs]),
-                conditions=conditions,
-                kind=item.kind,
-                builds_late=builds_late,
-            )
+    def _hash_join(self, outer: Operator, inner: Operator, item: _Item, on: _HashConditions, rows: float | None) -> HashJoin:
+        """Join the plan of an item that has tested its own conditions."""
+        columns, ours, theirs = outer.columns + inner.columns, outer.estimate, inner.estimate
+        conditions = tuple([plan_scalar(each, columns, self._scope) for each in on.rest])
+        if on.keys:
+            count = max(ours.rows, theirs.rows) if rows is None else rows
+        else:
+            count = ours.rows * theirs.rows
+        is_single = ours.is_single and (item.kind.only_filters or (theirs.is_single and item.kind is not JoinKind.FULL))
+        builds_late = item.may_repeat and theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN)
+        build = (theirs.cost + theirs.rows) * (LATE_VALUE_SHARE if builds_late and theirs.rows <= 1 else 1.0)
+        estimate = with_scalars(Estimate(count, ours.cost + build + max(count, ours.rows), ours.startup + build, is_single), conditions)
+        return HashJoin(
+            columns=outer.columns if item.kind.only_filters else columns,
+            estimate=estimate if rows is None else estimate._replace(rows=rows),
+            source=outer,
+            inner=inner,
+            keys=tuple([(self._key(outer_key, outer), self._key(inner_key, inner)) for outer_key, inner_key in on.keys]),
+            conditions=conditions,
+            kind=item.kind,
+            builds_late=builds_late,
+        )
 
-        plans: list[Operator] = [joined(self._plan(at, own, WHOLE, scope), pairs)]
-        merged = next((pair for pair in pairs if self._order and _may_merge(pair, self._order[0].value)), None)
-        if merged is not None and item.may_repeat and scope.is_trial and outer.estimate.rows * self._share >= MERGED_ROWS_MIN:
-            with suppress(NoOrderError):
-                inner, arguments = self._from_first_key(at, own, merged)
-                join = joined(inner, [merged, *[pair for pair in pairs if pair is not merged]])
-                # The bound does not shorten the inner rows if the source begins with the least key.
-                cost = join.estimate.cost + inner.estimate.cost * (1 / OTHER_SHARE - 1)
-                estimate = join.estimate._replace(cost=cost, startup=outer.estimate.startup + inner.estimate.startup)
-                fields: dict[str, Any] = msgspec.structs.asdict(join) | {"estimate": estimate}
-                plans.append(MergeJoin(**fields, arguments=arguments, is_descending=self._order[0].is_descending))
-        return plans
+    def _merge_join(self, outer: Operator, at: int, on: _HashConditions, rows: float | None) -> MergeJoin:
+        """Join an item in the order of the first key.  Raises NoOrderError."""
+        inner, arguments = self._from_first_key(at, on.own, on.keys[0])
+        join = self._hash_join(outer, inner, self._items[at], on, rows)
+        # The bound does not shorten the inner rows if the source begins with the least key.
+        cost = join.estimate.cost + inner.estimate.cost * (1 / OTHER_SHARE - 1)
+        estimate = join.estimate._replace(cost=cost, startup=outer.estimate.startup + inner.estimate.startup)
+        fields: dict[str, Any] = msgspec.structs.asdict(join) | {"estimate": estimate}
+        return MergeJoin(**fields, arguments=arguments, is_descending=self._order[0].is_descending)
 
     def _key(self, side: Scalar, source: Operator) -> Scalar:
         """Plan a key of a join.  Nearly all are columns of their source, which need no planning."""

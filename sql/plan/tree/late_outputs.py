@@ -6,13 +6,14 @@
 DuckDB would join the sub-query with all rows before it sorts them.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
 from dsdb.sql.ir.properties import has_set_calls, is_grouped, window_calls
 from dsdb.sql.ir.relational import Derived, Output, Query, Select
 from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, with_names, written_order
-from dsdb.sql.ir.scalars import sorted_values, with_sorted_values
+from dsdb.sql.ir.scalars import Scalar, sorted_values, with_sorted_values
 from dsdb.sql.plan.tree.scope import Scope
 
 
@@ -23,10 +24,7 @@ def with_late_outputs(query: Query, scope: Scope) -> Query:
     own, order = set(query.item_columns), written_order(query)
     if not any(has_query(value) and not own.isdisjoint(column_names([value])) for value in query.values):
         return query
-    if has_query(*sorted_values(order)) or is_grouped(query) or window_calls(*query.results) or has_set_calls(query.results):
-        return query
-    # DuckDB takes no constant as a sort key.
-    if scope.has_volatile(query) or scope.has_effects(query) or any(own.isdisjoint(column_names([key])) for key in sorted_values(order)):
+    if not _can_limit_first(query, sorted_values(order), scope):
         return query
     operands = {name: each for name, each in columns_in([*query.values, *sorted_values(order)]).items() if name in own}
     names = {name: scope.planning.new_column(each.type).name for name, each in operands.items()}
@@ -37,3 +35,14 @@ def with_late_outputs(query: Query, scope: Scope) -> Query:
         order=with_sorted_values(order, partial(with_names, names=names)),
         ctes=query.ctes,
     )
+
+
+def _can_limit_first(select: Select, keys: Sequence[Scalar], scope: Scope) -> bool:
+    """Tell whether a SELECT can sort its rows by some keys and take the first ones, before it computes its outputs."""
+    if has_query(*keys) or is_grouped(select) or window_calls(*select.results) or has_set_calls(select.results):
+        return False
+    if scope.has_volatile(select) or scope.has_effects(select):
+        return False
+    # DuckDB takes no constant as a sort key.
+    own = set(select.item_columns)
+    return not any(own.isdisjoint(column_names([key])) for key in keys)

@@ -220,11 +220,7 @@ def _plan_effects(select: Select, scope: Scope, request: Request) -> Operator | 
 
 def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Operator:
     names, is_union = node.columns, node.operator is SetOperator.UNION
-    # Only in a trial can both sides take a request: DuckDB's operator takes one for items of FROM alone.
-    if request.order and not (scope.is_trial and is_union and all(column_of(each.value) for each in request.order)):
-        raise NoOrderError
-    below = [each for each in request.conditions if scope.is_trial and may_filter_sides(node, each)]
-    pushed = Request(tuple(below), request.order, request.rows if is_union else ALL_ROWS) if scope.is_trial else WHOLE
+    pushed = _request_for_sides(node, scope, request)
     sides = map(_with_duplicates, (node.left, node.right)) if is_union and node.is_distinct else (node.left, node.right)
     left, right = (_plan_side(side, names, scope, pushed) for side in sides)
     plan = appended([left, right], request.order, scope)
@@ -244,7 +240,19 @@ def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Opera
             is_except=node.operator is SetOperator.EXCEPT,
             is_all=not node.is_distinct,
         )
-    return filtered(plan, [each for each in request.conditions if not any(each is other for other in below)], scope)
+    return filtered(plan, [each for each in request.conditions if not any(each is other for other in pushed.conditions)], scope)
+
+
+def _request_for_sides(node: Compound, scope: Scope, request: Request) -> Request:
+    """Return the part of a request that both sides of a set operation can take.  Raises NoOrderError."""
+    is_union = node.operator is SetOperator.UNION
+    # Only in a trial can both sides take a request: DuckDB's operator takes one for items of FROM alone.
+    if request.order and not (scope.is_trial and is_union and all(column_of(each.value) for each in request.order)):
+        raise NoOrderError
+    if not scope.is_trial:
+        return WHOLE
+    conditions = tuple([each for each in request.conditions if may_filter_sides(node, each)])
+    return Request(conditions, request.order, request.rows if is_union else ALL_ROWS)
 
 
 def _with_duplicates(side: Query) -> Query:

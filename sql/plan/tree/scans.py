@@ -237,16 +237,11 @@ class _TableReads:
 
     def _scans(self, conditions: Sequence[Scalar], order: Sequence[SortKey], access: KeyAccess | None = None) -> tuple[list[Scan], float]:
         """Return the scans that give an order, and the rows that pass the conditions."""
-        source, planning = self._source, self._scope.planning
-        table, positions = source.table, source.positions
         access = access or primary_access(self._constraints, conditions)
         paths, search = list(self._paths(access, None)), None
-        if planning.options.uses_indexes and table.indexes:
-            indexed = [plan_scalar(each, positions, self._scope) for each in self._awaited if may_match_index(each, self._scope)]
-            given, residual = [*conditions, *indexed], [*access.residual, *indexed]
-            for index in index_paths(self._constraints, given, source.names, planning.assumptions, sorted_values(order), residual):
-                paths += self._paths(index.access, index)
-            search = None if access.is_point else inverted_path(table, given, positions, source.names)
+        if self._scope.planning.options.uses_indexes and self._source.table.indexes:
+            by_indexes, search = self._index_paths(conditions, order, access)
+            paths += by_indexes
         # Only the rows for one outer row are estimated below 1.
         is_inner, rows = any(map(is_correlated, conditions)), min([path.read for path in paths])
         if is_inner or rows > 1:
@@ -255,7 +250,7 @@ class _TableReads:
         work, scans = self._duckdb_work(paths, conditions, is_inner=is_inner), []
         for path in paths:
             if order and not path.access.is_single:
-                if (found := _order_of(path, order, positions)) is not None:
+                if (found := _order_of(path, order, self._source.positions)) is not None:
                     scans.append(self._scan(path, found, rows, work))
             elif path.index is None or path.index.is_narrowed:
                 scans.append(self._scan(path, None, rows, work))
@@ -263,11 +258,21 @@ class _TableReads:
             scans += [found for scan in scans for found in self._intersections(scan, paths)]
         if search is not None:
             # Few rows may match, so a scan in another order could read the whole table for the first of them.
-            usable = [
-                scan for scan in scans if scan.index is None and scan.access.skipped is None and not (scan.is_backwards or scan.merged)
-            ]
+            usable = list(filter(_follows_primary_key, scans))
             scans = [*[self._searching(scan, search, conditions, paths[0]) for scan in usable[:1]], *filter(_is_narrowed, scans)]
         return scans, rows
+
+    def _index_paths(
+        self, conditions: Sequence[Scalar], order: Sequence[SortKey], primary: KeyAccess
+    ) -> tuple[list[_Path], InvertedPath | None]:
+        """Return the paths by secondary indexes, and the search of inverted ones."""
+        source, scope = self._source, self._scope
+        indexed = [plan_scalar(each, source.positions, scope) for each in self._awaited if may_match_index(each, scope)]
+        given, residual = [*conditions, *indexed], [*primary.residual, *indexed]
+        paths: list[_Path] = []
+        for index in index_paths(self._constraints, given, source.names, scope.planning.assumptions, sorted_values(order), residual):
+            paths += self._paths(index.access, index)
+        return paths, None if primary.is_point else inverted_path(source.table, given, source.positions, source.names)
 
     def _paths(self, access: KeyAccess, index: IndexPath | None) -> Iterator[_Path]:
         """Yield the path by an access, and the one that skips over its next column if statistics tell how many values that has."""
@@ -325,14 +330,7 @@ class _TableReads:
         if index is not None and not is_covering:
             on_entries = [each for each in access.residual if column_names([each]).issubset(index.columns) and is_harmless(each)]
             looked_up = max(path.read * self._selectivity.share(on_entries), min(rows, path.read))
-        if access.is_point:
-            startup, cost = path.spans * LOOKUP_COST, 0.0
-        else:
-            spans = path.spans * max(path.skips, 1)
-            # A merge reads the first rows of every span.  A small table may have grown since its statistics were collected.
-            first = min(spans * min(self._request.rows, 64), path.read) if order is not None and order.merged else 0.0
-            startup = spans * SPAN_COST + path.skips * SKIP_COST + first
-            cost = max(path.read, 1.0 if access.is_narrowed or (index is not None and index.predicate) else ROWS_DEFAULT)
+        startup, cost = (path.spans * LOOKUP_COST, 0.0) if access.is_point else self._costs_of_spans(path, order)
         cost += looked_up * LOOKUP_COST + (looked_up or path.read) * self._width_cost
         share = min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0
         row_key = index.row_key if index is not None and is_covering else rows_of(stored).key_positions
@@ -356,6 +354,15 @@ class _TableReads:
             in_duckdb=work,
             carried=frozenset() if is_covering else source.carried,
         )
+
+    def _costs_of_spans(self, path: _Path, order: KeyOrder | None) -> tuple[float, float]:
+        """Return the cost of beginning to scan the spans of a path, and that of their rows."""
+        spans = path.spans * max(path.skips, 1)
+        # A merge reads the first rows of every span.
+        first = min(spans * min(self._request.rows, 64), path.read) if order is not None and order.merged else 0.0
+        is_narrowed = path.access.is_narrowed or (path.index is not None and path.index.predicate)
+        # A small table may have grown since its statistics were collected.
+        return spans * SPAN_COST + path.skips * SKIP_COST + first, max(path.read, 1.0 if is_narrowed else ROWS_DEFAULT)
 
     def _intersections(self, scan: Scan, paths: Sequence[_Path]) -> Iterator[Scan]:
         """Yield a scan with more and more further indexes, the narrowest first, as long as each spares more than it costs."""
@@ -494,6 +501,11 @@ def _subjects(condition: Scalar) -> frozenset[object]:
     """Return the columns that a condition tests, and the calls on them, which may have indexes of their own."""
     calls = [each for part in conjuncts_of(condition) for each in part.operands if isinstance(each, Call) and column_names([each])]
     return frozenset([*column_names([condition]), *calls])
+
+
+def _follows_primary_key(scan: Scan) -> bool:
+    """Tell whether a scan simply reads the primary key in ascending order."""
+    return scan.index is None and scan.access.skipped is None and not (scan.is_backwards or scan.merged)
 
 
 def _is_narrowed(scan: Scan) -> bool:

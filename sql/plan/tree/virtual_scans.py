@@ -1,6 +1,7 @@
 """Chooses how the row executor reads a virtual table: all its rows, or those with the keys of one condition."""
 
 import math
+from collections.abc import Set
 from functools import partial
 
 from dsdb.sql.bind.queries.scope import BaseSource
@@ -38,13 +39,27 @@ def plan_virtual_scan(source: BaseSource, scope: Scope, request: Request) -> Ope
     rank = partial(_rank, table)
     lookups = [found for each in immediate if (found := lookup_of(each, positions, rank)) is not None]
     lookup = min(lookups, key=rank, default=None)
-    read = float(layout_of(table).rows) if lookup is None else _rows(table, lookup)
-    has_outer_keys = lookup is not None and is_correlated(lookup.condition)
-    startup = 0.0 if lookup is None else len(lookup.keys) * KEY_COST
-    if lookup is not None and not has_outer_keys and _needs_all(table, lookup):
-        startup += layout_of(table).rows * ROW_COST
-    names, used = {position: name for name, position in positions.items()}, scope.planning.used | column_names(immediate)
-    plan: Operator = VirtualScan(
+    plan: Operator = _scan(source, lookup, scope.planning.used | column_names(immediate))
+    if left := [each for each in immediate if lookup is None or not (lookup.is_exact and each is lookup.condition)]:
+        read, startup = plan.estimate.rows, plan.estimate.startup
+        rows = min([read, *[_rows(table, each) for each in lookups]]) * _share(len(immediate) - bool(lookups))
+        lists = sum(len(each.operands) - 1 for each in left if isinstance(each, InList)) * LISTED_VALUE_COST
+        estimate = Estimate(max(rows, min(read, FILTERED_ROWS_MIN)), plan.estimate.cost + lists + read * ROW_COST, startup + lists)
+        plan = Filter(columns=plan.columns, estimate=estimate, source=plan, conditions=tuple(left))
+    return filtered(plan, [each for each in conditions if not is_immediate(each)], scope)
+
+
+def _scan(source: BaseSource, lookup: Lookup | None, used: Set[str]) -> VirtualScan:
+    """Make the scan of the rows that a lookup finds, or of all rows.  used: the names of the columns that the statement reads."""
+    table, positions = source.table, source.positions
+    if lookup is None:
+        read, has_outer_keys, startup = float(layout_of(table).rows), False, 0.0
+    else:
+        read, has_outer_keys, startup = _rows(table, lookup), is_correlated(lookup.condition), len(lookup.keys) * KEY_COST
+        if not has_outer_keys and _needs_all(table, lookup):
+            startup += layout_of(table).rows * ROW_COST
+    names = {position: name for name, position in positions.items()}
+    return VirtualScan(
         columns=tuple([names.get(position, "") for position in range(len(table.columns))]),
         estimate=Estimate(read, startup + read * ROW_COST, startup),
         input_name=source.input_name,
@@ -53,12 +68,6 @@ def plan_virtual_scan(source: BaseSource, scope: Scope, request: Request) -> Ope
         is_correlated=has_outer_keys,
         wanted=frozenset([position for name, position in positions.items() if name in used]),
     )
-    if left := [each for each in immediate if lookup is None or not (lookup.is_exact and each is lookup.condition)]:
-        rows = min([read, *[_rows(table, each) for each in lookups]]) * _share(len(immediate) - bool(lookups))
-        lists = sum(len(each.operands) - 1 for each in left if isinstance(each, InList)) * LISTED_VALUE_COST
-        estimate = Estimate(max(rows, min(read, FILTERED_ROWS_MIN)), plan.estimate.cost + lists + read * ROW_COST, startup + lists)
-        plan = Filter(columns=plan.columns, estimate=estimate, source=plan, conditions=tuple(left))
-    return filtered(plan, [each for each in conditions if not is_immediate(each)], scope)
 
 
 def _share(conditions: int) -> float:

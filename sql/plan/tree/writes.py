@@ -133,10 +133,16 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
         before, table_id = node if is_single else node.source, rows_id_of(write.table)
         return reads(query.tree, table_id) == reads(before, table_id)
 
-    effects = query.effects
-    volatilities = {call.routine.volatility for call in effects.routines if call.routine.language != VECTOR_LANGUAGE}
-    has_reads = "s" in volatilities or "i" in volatilities
-    meets_routines = (has_reads and effects.writes) or ("v" in volatilities and (has_reads or bool(effects.reads)))
-    if not meets_routines and all(map(is_safe, find_relations(query.tree, Modify))):
+    if not _routines_mix_reads_and_writes(query) and all(map(is_safe, find_relations(query.tree, Modify))):
         return root
     return Snapshot(columns=root.columns, estimate=root.estimate, source=root)
+
+
+def _routines_mix_reads_and_writes(query: WholeQuery) -> bool:
+    """Tell whether a stable or immutable function may read what a statement writes, or a volatile one may write what it reads."""
+    effects = query.effects
+    if not effects.routines:
+        return False
+    volatilities = {call.routine.volatility for call in effects.routines if call.routine.language != VECTOR_LANGUAGE}
+    has_reads = "s" in volatilities or "i" in volatilities
+    return (has_reads and bool(effects.writes)) or ("v" in volatilities and (has_reads or bool(effects.reads)))
