@@ -12,7 +12,7 @@ Invariants:
 """
 
 import itertools
-from collections.abc import Iterator, Set
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -114,12 +114,17 @@ def _search(query: Query, outer: Set[str]) -> _Search | None:
     if len(bounds) != 1 or not order or not _begins_at(order[0], bounds[0]):
         return None
     rows = replace(query, where=conjunction([each for each, link in links.items() if link is None]), order=(), limit=None)
+    return _Search(rows, (*equalities, *bounds), tuple(order[1:])) if _can_run_once(rows, order) else None
+
+
+def _can_run_once(rows: Select, order: Sequence[SortKey]) -> bool:
+    """Tell whether DuckDB can compute and sort all rows of a search once, before the join."""
     # Other values could fail for a row that is nobody's neighbour.
-    are_columns = all(column_of(key.value) in query.item_columns for key in order) and {ColumnRef, Constant} >= set(map(type, rows.values))
+    are_columns = all(column_of(key.value) in rows.item_columns for key in order) and {ColumnRef, Constant} >= set(map(type, rows.values))
+    if not rows.is_plain or not are_columns:
+        return False
     # Text for DuckDB may hide outer columns.
-    if not rows.is_plain or not are_columns or free_columns(rows) or has_node(rows, DuckdbText) or has_volatile(rows) or rows.runs_for:
-        return None
-    return _Search(rows, (*equalities, *bounds), tuple(order[1:]))
+    return not (free_columns(rows) or has_node(rows, DuckdbText) or has_volatile(rows) or rows.runs_for)
 
 
 def _is_one(limit: Scalar | None) -> bool:

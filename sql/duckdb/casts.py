@@ -19,16 +19,11 @@ def duckdb_type(type_: SqlType) -> str:
 
 def duckdb_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool = False, is_flat: bool = False) -> str:
     """Print a cast with Postgres's meaning.  is_flat: the value is known to be a flat array."""
-    if target.name in (TypeName.DECIMAL, TypeName.DOUBLE) and (number := number_of_part(text)) is not None:
-        return f"coalesce({duckdb_cast(number, NUMERIC, target)}, {duckdb_cast(str(text), source, target, explicit=explicit)})"
-    if target.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT):
-        of_others = partial(duckdb_cast, source=source, target=target, explicit=explicit)
-        if (integer := by_integer(text, duckdb_type(target), str, of_others)) is not None:
-            return integer
+    if (number := _json_number_cast(text, source, target, explicit)) is not None:
+        return number
     if source != target and (source.element or source).modifier is not None:
         source = source.evaluated
-    item = target.element or target
-    if source != target and (any(each.is_row or each.ranges for each in (source.element or source, item)) or item.modifier is not None):
+    if source != target and _needs_row_cast(source, target):
         return DUCKDB_ROW_CASTS[explicit](PrintedCall.of([text], [source], target))
     if (source.element is not None or target.element is not None) and (source.name, target.name) not in CASTS:
         return _array_cast(text, source, target, explicit, is_flat)
@@ -37,10 +32,29 @@ def duckdb_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
         return f'"py ROUND_SECONDS({target.name.name.lower()},int4)"({unrounded}, {target.scale})'
     if (cast := CASTS.get((source.name, target.name))) is not None and cast.duckdb is not None:
         return duckdb_cast(_by_template(cast.duckdb, text, source, target), target.plain, target, explicit=explicit)
-    if NUMERIC in (source, target) and source != target:
+    return text if source == target else _scalar_cast(text, source, target, explicit)
+
+
+def _json_number_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> str | None:
+    """Print the fast path for a cast of a part of a JSON document to a number; None for other casts."""
+    if target.name in (TypeName.DECIMAL, TypeName.DOUBLE) and (number := number_of_part(text)) is not None:
+        return f"coalesce({duckdb_cast(number, NUMERIC, target)}, {duckdb_cast(str(text), source, target, explicit=explicit)})"
+    if target.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT):
+        of_others = partial(duckdb_cast, source=source, target=target, explicit=explicit)
+        return by_integer(text, duckdb_type(target), str, of_others)
+    return None
+
+
+def _needs_row_cast(source: SqlType, target: SqlType) -> bool:
+    """Tell whether a cast involves rows, ranges or a type modifier, also as the items of arrays."""
+    source_item, target_item = source.element or source, target.element or target
+    return any(item.is_row or item.ranges for item in (source_item, target_item)) or target_item.modifier is not None
+
+
+def _scalar_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:
+    """Print a cast between two different scalar types that has no template."""
+    if NUMERIC in (source, target):
         return _plain_cast(text, source, target, explicit)
-    if source == target:
-        return text
     if target.is_text:
         return _fit_length(text if source.name is target.name else _as_text(text, source), source, target, explicit)
     if target.is_bits:

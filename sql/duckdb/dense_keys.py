@@ -13,7 +13,7 @@ Invariants:
 """
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from dsdb.sql.duckdb.casts import duckdb_type
@@ -36,6 +36,11 @@ def with_gaps_in_keys(select: Relational) -> Relational:
     # The array serves only joins by one key.
     if 1 not in Counter([frozenset([places[side.name] for side in sides]) for sides in equalities.values()]).values():
         return select
+    return _joined_by_keys(select, equalities)
+
+
+def _joined_by_keys(select: Select, equalities: Mapping[Scalar, Sequence[ColumnRef]]) -> Select:
+    """Add keys with gaps to the items of a SELECT, and let some equalities compare these.  equalities: each with its operands."""
     keys = {side.name: _key_of(side) for sides in equalities.values() for side in sides}
 
     def by_keys(node: Scalar) -> Scalar | None:

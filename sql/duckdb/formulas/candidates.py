@@ -91,11 +91,9 @@ def _places(key: SortKey, render: Render) -> list[str]:
 
 def with_late_outputs(select: Select, written: ChangeScalar, names: Iterator[str], render: Render) -> Select:
     """Rewrite a SELECT if it has ORDER BY, LIMIT and formulas.  written: puts the formulas of columns in their places."""
-    if select.limit is None or not select.order or select.is_distinct or select.is_star or select.runs_for or has_query(*select.counts):
+    if not _can_defer_outputs(select):
         return select
     order, columns, late = written_order(select), _Columns(names), dict[Scalar, Scalar]()
-    if any(map(has_volatile, select.results)):
-        return select
     for value in (*sorted_values(order), *select.values):
         with suppress(UnfitError):
             late[value] = columns.late(written(value))
@@ -117,6 +115,13 @@ def with_late_outputs(select: Select, written: ChangeScalar, names: Iterator[str
     exact_keys = with_sorted_values(keys, lambda value: value if isinstance(value, ColumnRef) else _exact(value))
     outer = Select(outputs, CteReference(table.name, next(names), rows.columns), where=is_candidate, order=exact_keys)
     return replace(outer, ctes=(*select.ctes, table), limit=select.limit, offset=select.offset)
+
+
+def _can_defer_outputs(select: Select) -> bool:
+    """Tell whether a SELECT takes the first rows of an order, and may compute its outputs after that."""
+    if select.limit is None or not select.order or select.is_distinct or select.is_star or select.runs_for:
+        return False
+    return not has_query(*select.counts) and not any(map(has_volatile, select.results))
 
 
 def _is_keyed(value: Scalar) -> bool:
