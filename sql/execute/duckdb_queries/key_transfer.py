@@ -99,11 +99,21 @@ async def transfer_keys(inputs: Mapping[str, JoinInput], edges: Sequence[KeyEdge
         edges = [edge for edge in edges if edge.target != name]
         useful = _leading_to({other for other in (*waiting, *later) if inputs[other].size >= large_rows}, edges)
         giving = [edge for edge in edges if edge.source == name and edge.target in useful and _has_keys(own.table, edge.source_column)]
-        if giving and own.table.num_rows <= (KEYS_MAX if own.is_restricted or own.table.num_rows < rows_before else WHOLE_ROWS_MAX):
-            keys = own.table if own.passing is None else await own.passing(own.table, sorted({edge.source_column for edge in giving}))
-            for target, found in await trio.to_thread.run_sync(_filters, keys, keys.num_rows / max(rows_before, 1), giving, inputs):
-                inputs[target].filters.append(found)
+        if giving:
+            await _give_keys(own, rows_before, giving, inputs)
     return True
+
+
+async def _give_keys(source: JoinInput, rows_before: int, edges: Sequence[KeyEdge], inputs: Mapping[str, JoinInput]) -> None:
+    """Add the keys of an input to the filters of its edges' targets, unless they are too many.  rows_before: as it was read."""
+    table = source.table
+    assert table is not None, "it has had its turn"
+    is_restricted = source.is_restricted or table.num_rows < rows_before
+    if table.num_rows > (KEYS_MAX if is_restricted else WHOLE_ROWS_MAX):
+        return
+    keys = table if source.passing is None else await source.passing(table, sorted({edge.source_column for edge in edges}))
+    for target, found in await trio.to_thread.run_sync(_filters, keys, keys.num_rows / max(rows_before, 1), edges, inputs):
+        inputs[target].filters.append(found)
 
 
 def with_key_bounds(scan: TableScan, filters: Sequence[Filter]) -> TableScan:

@@ -48,23 +48,47 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
     calls = [node for node in own_nodes(*scalars) if isinstance(node, Call)]
     # DuckDB lacks the functions that are written in Python, and calls them too.
     slow = [node for node in calls if node.overload.name in LENGTHENING or node.overload.calls_udf or finds_all_matches(node.overload.name)]
+    by_pattern = _pattern_test(calls, positions)
+    if not slow or by_pattern is _always_long:
+        return by_pattern
+    if may_lengthen(scalars) or any(call.overload.may_be_slow for call in slow):
+        return _always_long
+    by_size = _size_test(slow, positions)
+    if by_pattern is None or by_size is _always_long:
+        return by_size
+    return lambda rows, values: by_pattern(rows, values) or by_size(rows, values)
+
+
+def _always_long(rows: Sequence[Row], values: Sequence[Datum]) -> bool:
+    return True
+
+
+def _pattern_test(calls: Sequence[Call], positions: Mapping[str, int]) -> LongValuesTest | None:
+    """Compile the test for regular expressions that backtrack; None if the calls have only quick, constant ones."""
     patterns = [part for node in calls if takes_pattern(node.overload.name) for part in own_nodes(*node.arguments[1:2])]
     if any(isinstance(part, Constant) and _backtracks(part.value) for part in patterns):
-        return lambda rows, values: True
-    pattern_columns, pattern_parameters = _places(patterns, positions)
-    if not (slow or pattern_columns or pattern_parameters):
+        return _always_long
+    columns, parameters = _places(patterns, positions)
+    if not columns and not parameters:
         return None
-    parts = own_nodes(*slow)
-    constants = _size([part.value for part in parts if isinstance(part, Constant)])
-    bytes_max = MATCHED_BYTES_MAX if any(finds_all_matches(node.overload.name) for node in slow) else BYTES_MAX
-    if constants > bytes_max or may_lengthen(scalars) or any(call.overload.may_be_slow for call in slow):
-        return lambda rows, values: True
-    columns, parameters = _places(parts, positions)
-    batch_bytes_max = SEARCHED_BYTES_MAX if all(call.overload.only_searches for call in slow) else bytes_max
 
     def is_long(rows: Sequence[Row], values: Sequence[Datum]) -> bool:
-        if any(_backtracks(values[at]) for at in pattern_parameters) or any(_backtracks(row[at]) for at in pattern_columns for row in rows):
-            return True
+        return any(_backtracks(values[at]) for at in parameters) or any(_backtracks(row[at]) for at in columns for row in rows)
+
+    return is_long
+
+
+def _size_test(calls: Sequence[Call], positions: Mapping[str, int]) -> LongValuesTest:
+    """Compile the test for long operands of some calls."""
+    parts = own_nodes(*calls)
+    constants = _size([part.value for part in parts if isinstance(part, Constant)])
+    bytes_max = MATCHED_BYTES_MAX if any(finds_all_matches(call.overload.name) for call in calls) else BYTES_MAX
+    if constants > bytes_max:
+        return _always_long
+    columns, parameters = _places(parts, positions)
+    batch_bytes_max = SEARCHED_BYTES_MAX if all(call.overload.only_searches for call in calls) else bytes_max
+
+    def is_long(rows: Sequence[Row], values: Sequence[Datum]) -> bool:
         fixed = constants + _size([values[at] for at in parameters])
         # A single document and a fixed query keep the lower limit, because the work grows with the product of their sizes.
         sizes = [_sizes([*map(itemgetter(at), rows)]) for at in columns]

@@ -190,24 +190,38 @@ class ScanReader:
     """The reads of a scan, which its generated code calls."""
 
     def __init__(self, scan: Scan, count_read: Callable[[int], None] | None = None, *, only_counts: bool = False) -> None:
-        self.scan, self._count_read, access = scan, count_read, scan.access
-        self._entries = rows_of(access.table)
+        self.scan, self._count_read = scan, count_read
+        self._entries = rows_of(scan.access.table)
         """The codec of the rows or entries in the spans."""
         self._rows, self.counter = rows_of(scan.table), _counter_of(scan)
         self.looks_up = scan.index is not None and not scan.is_covering and not only_counts
-        codec, wanted = self._entries if scan.is_covering else self._rows, frozenset[int]() if only_counts else scan.wanted
+        self._prepare_decoding(frozenset() if only_counts else scan.wanted)
+        by_keys = scan.index if self.looks_up and not scan.entry_conditions else None
+        self._key_bytes = 0 if by_keys is None else row_key_bytes(self._rows, self._entries, by_keys.row_key)
+        self._prepare_spans()
+        self._neighbours = Neighbours(self.fitting, count_read) if scan.first_rows and _finds_neighbours(scan) else None
+
+    def _prepare_decoding(self, wanted: frozenset[int]) -> None:
+        """Choose how stored rows give the columns at some positions: from their keys if these have all, else from their values."""
+        scan, access = self.scan, self.scan.access
+        codec = self._entries if scan.is_covering else self._rows
         of_key = None if self.looks_up or access.is_point or scan.search is not None else codec.key_decoder(wanted)
         # Only the rows that a write locks by their keys certainly stay tuples.
         carried = codec.in_arrow(scan.carried) if scan.carried and not scan.is_for_write else scan.carried
-        self.wanted = codec.wanted_ids(wanted - carried)
+        self._read_positions, self._read_columns = wanted - carried, codec.layout.columns
+        self.wanted = codec.wanted_ids(self._read_positions)
         self.decode: Callable[[bytes], Row] = of_key or codec.decoder(wanted, carried)
         self.stored_of: Callable[[tuple[bytes, bytes]], bytes] = _value_of if of_key is None else _key_of
         """Picks the argument of `decode` from a key and its value."""
         is_decoded = of_key is None and not self.looks_up
         self._width_cost = max(len(access.table.columns) - NARROW_COLUMNS, 0) * COLUMN_COST if is_decoded else 0.0
         """What a stored row costs more than a narrow one.  The decoder passes over all its columns, also those that nobody needs."""
-        by_keys = scan.index if self.looks_up and not scan.entry_conditions else None
-        self._key_bytes = 0 if by_keys is None else row_key_bytes(self._rows, self._entries, by_keys.row_key)
+        self.rows_max = self._expected_rows_max = 0 if codec.detachable and of_key is None else ALL
+        """Rows that a request may ask for without `fitting`, and those that fit into a batch by the statistics; 0 before the first run."""
+
+    def _prepare_spans(self) -> None:
+        """Choose how a run finds its keys or spans, and in which order it reads several."""
+        scan, access = self.scan, self.scan.access
         has_several = not (access.is_point or access.has_one_span)
         self._is_merged = has_several and scan.is_ordered and bool(scan.merged or self._entries.buckets)
         self._is_reversed = has_several and scan.is_backwards and not self._is_merged
@@ -216,10 +230,6 @@ class ScanReader:
         """Returns the keys or spans for some parameters."""
         self.finds_at_once = not (access.has_array or access.skipped is not None or self._is_merged or self._is_reversed)
         """Whether `find` does all that `located` does for a light run."""
-        self._neighbours = Neighbours(self.fitting, count_read) if scan.first_rows and _finds_neighbours(scan) else None
-        self._read_positions, self._read_columns = wanted - carried, codec.layout.columns
-        self.rows_max = self._expected_rows_max = 0 if codec.detachable and of_key is None else ALL
-        """Rows that a request may ask for without `fitting`, and those that fit into a batch by the statistics; 0 before the first run."""
 
     def fitting(self, count: int, run: Run) -> int:
         """Return how many of some rows to read at once, by the table's statistics and the size of the last large batch."""

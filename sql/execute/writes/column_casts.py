@@ -152,21 +152,28 @@ def cast_unchanged(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array
     is_text = (given.is_text and given.name is not TypeName.CHAR) or given.name is TypeName.UNKNOWN
     try:
         if is_text and wanted.name in (TypeName.TEXT, TypeName.VARCHAR):
-            length = wanted.length
-            # A text has at most as many characters as bytes, which are faster to count.
-            fits = length is None or any((pc.max(count(array)).as_py() or 0) <= length for count in (pc.binary_length, pc.utf8_length))
-            return array if fits else None
+            return array if wanted.length is None or _are_at_most(array, wanted.length) else None
         if given == wanted and wanted.name is not TypeName.CHAR:
             return array
         if given.is_array and vector_type(wanted):
             return from_lists(array, wanted)
-        if (given.is_integer and wanted.is_integer) or (given.name is TypeName.REAL and wanted.name is TypeName.DOUBLE):
-            return array.cast(arrow_type(wanted))
-        is_exact = given.is_integer or (given.name is TypeName.DECIMAL and given.precision is not None)
-        if wanted.precision is not None and is_exact and (given.scale or 0) <= (wanted.scale or 0):
-            return array.cast(pa.decimal128(row_arrow.DECIMAL_PRECISION_MAX, wanted.scale or 0)).cast(arrow_type(wanted))
+        return _cast_numbers(array, given, wanted)
     except pa.ArrowInvalid:
-        pass
+        return None
+
+
+def _are_at_most(texts: pa.Array, characters: int) -> bool:
+    # A text has at most as many characters as bytes, which are faster to count.
+    return any((pc.max(count(texts)).as_py() or 0) <= characters for count in (pc.binary_length, pc.utf8_length))
+
+
+def _cast_numbers(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array | None:
+    """Cast numbers to a type that needs no rounding; None for other types.  Raises ArrowInvalid if a value is out of range."""
+    if (given.is_integer and wanted.is_integer) or (given.name is TypeName.REAL and wanted.name is TypeName.DOUBLE):
+        return array.cast(arrow_type(wanted))
+    is_exact = given.is_integer or (given.name is TypeName.DECIMAL and given.precision is not None)
+    if wanted.precision is not None and is_exact and (given.scale or 0) <= (wanted.scale or 0):
+        return array.cast(pa.decimal128(row_arrow.DECIMAL_PRECISION_MAX, wanted.scale or 0)).cast(arrow_type(wanted))
     return None
 
 

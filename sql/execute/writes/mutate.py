@@ -128,29 +128,47 @@ class _Mutation:
         )
         self._compiled, self._given = compiled, (given := tuple(map(ResultColumn, mutate.source.columns, mutate.source_types)))
         self._actions = [_Action(each.command, compiled.condition(each, given), compiled.steps(each, given)) for each in write.actions]
+        parts: list[WriteSteps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
         self._conflict: OnConflict | RoutedConflict | None = None
         if write.conflict is not None:
             insert = self._actions[0].steps
             self._conflict = OnConflict(mutate, compiled, insert) if compiled.leaves is None else RoutedConflict(compiled.leaves, insert)
-        parts: list[WriteSteps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
-        parts += [] if self._conflict is None else [self._conflict]
-        self._has_columns = bool(given) and not write.returns_versions and all(part.has_columns for part in parts)
+            parts.append(self._conflict)
         self._is_row_by_row = write.is_ordered or any(part.is_row_by_row for part in parts)
         outputs = [mutate.scalars[number] for number in write.row_outputs]
         self._row_outputs = projecting(outputs, mutate.columns[: -len(outputs)], compile_) if outputs else None
         self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(compiled.positions)
         self._only_inserts = write.command == INSERT and write.conflict is None
         self._width = len(write.names)
-        is_plain = write.command != MERGE and write.conflict is None and not (write.is_ordered or mutate.shares_table)
-        self._batched = self._actions[0].steps.batched if is_plain and self._is_row_by_row else None
+        self._batched = self._batched_steps() if self._is_row_by_row else None
         """Its steps for batches of rows, if it has BEFORE triggers or calls volatile functions."""
-        has_batches = isinstance(self._conflict, OnConflict) and self._is_row_by_row and self._conflict.has_batches
-        is_in_order = write.is_ordered or write.table_rules or mutate.shares_table or mutate.is_streamed
-        self._tries_upserts = has_batches and not is_in_order and not has_effects(mutate.scalars)
+        self._tries_upserts = self._is_row_by_row and self._can_batch_upserts()
         self._may_skip = not (write.may_repeat_rows or write.is_returning)
         """Whether the triggers of a batch may skip rows."""
+        self._has_columns = self._has_column_form(parts)
+
+    def _batched_steps(self) -> BatchedSteps | None:
+        """Return the steps that try many rows at once, unless the write must take each row through all steps in turn."""
+        write = self._write
+        if write.command == MERGE or write.conflict is not None or write.is_ordered or self._mutate.shares_table:
+            return None
+        return self._actions[0].steps.batched
+
+    def _can_batch_upserts(self) -> bool:
+        """Tell whether ON CONFLICT may try many rows at once, because nothing else in the statement can see their order."""
+        mutate, write = self._mutate, self._write
+        if not isinstance(self._conflict, OnConflict) or not self._conflict.has_batches:
+            return False
+        is_in_order = write.is_ordered or write.table_rules or mutate.shares_table or mutate.is_streamed
+        return not is_in_order and not has_effects(mutate.scalars)
+
+    def _has_column_form(self, parts: "Sequence[WriteSteps | OnConflict | RoutedConflict]") -> bool:
+        """Tell whether the write can take its source as Arrow columns.  parts: the steps of its actions, and its ON CONFLICT."""
+        if not self._given or self._write.returns_versions:
+            return False
         if self._batched is not None and self._batched.has_columns and not self._is_at_once:
-            self._has_columns = bool(given) and not (write.returns_versions or is_in_memory(mutate))
+            return not is_in_memory(self._mutate)
+        return all(part.has_columns for part in parts)
 
     @cached_property
     def _unbounded(self) -> list[Scalar]:

@@ -54,6 +54,8 @@ UPSERTED_ROWS_LOCKED_MAX = 64
 SOURCE_ROWS_LOCKED_MAX = 10_000
 """If it takes a few rows at a time, its first attempt locks only so many, in 3 MB.  Beyond them, writes between its keys conflict too."""
 
+_NO_LEEWAY = Leeway(skips=False, writes=False)
+
 _Existing: TypeAlias = tuple[dict[bytes, bytes | None], dict[bytes, Row]]
 """The primary key of the row that has each key of an arbiter, if there is one, and for DO UPDATE these rows."""
 
@@ -129,13 +131,8 @@ class OnConflict:
 
     async def _decide(self, rows: Sequence[Row], writing: Writing) -> list[tuple[Any, Row]] | None:
         """Return the old row, if any, and the new one of each row to write; None if rows share a key, or a batch fails."""
-        leeway = Leeway(skips=False, writes=False)
-        if (batched := self.propose.batched) is None:
-            proposed = await self.propose.all_rows((), rows, writing)
-        elif (begun := await batched.begin((), rows, writing, leeway)) is None:
+        if (proposed := await self._try_propose(rows, writing)) is None:
             return None
-        else:
-            proposed = await batched.after.all_rows(*begun, writing)
         keys = list(map(self._keys_of, proposed))
         owners, existing = await self._existing(keys, writing)
         found = [next(filter(None, map(owners.get, own)), None) for own in keys]
@@ -143,22 +140,37 @@ class OnConflict:
             return None
         if self.update is None:
             return [(None, row) for row, owner in zip(proposed, found) if owner is None]
-        met = [owner for owner in found if owner is not None]
-        if len(set(met)) < len(met) or any(owner in writing.touched or owner in writing.touched.spilled for owner in met):
+        if _would_change_twice([owner for owner in found if owner is not None], writing):
             return None
         pairs = {at: existing[owner] + row for at, (row, owner) in enumerate(zip(proposed, found)) if owner is not None}
+        if (updated := await self._try_update(self.update, pairs, writing)) is None:
+            return None
+        decided: dict[int, tuple[Any, Row]] = {at: (None, proposed[at]) for at, owner in enumerate(found) if owner is None}
+        decided |= updated
+        return [decided[at] for at in sorted(decided)]
+
+    async def _try_propose(self, rows: Sequence[Row], writing: Writing) -> Rows | None:
+        """Return the proposed rows; None if their triggers cannot run as a batch without effects."""
+        if (batched := self.propose.batched) is None:
+            return await self.propose.all_rows((), rows, writing)
+        begun = await batched.begin((), rows, writing, _NO_LEEWAY)
+        return None if begun is None else await batched.after.all_rows(*begun, writing)
+
+    async def _try_update(self, update: WriteSteps, pairs: Mapping[int, Row], writing: Writing) -> dict[int, tuple[Row, Row]] | None:
+        """Return the old and the new row of the conflicts that pass WHERE; None if a batch fails, or changes a key.
+
+        pairs: the existing row followed by the proposed one.  They and the result are by the place of the proposed row.
+        """
         taken = set(map(id, (await self.condition.split(list(pairs.values()), writing.run))[0]))
         pairs = {at: both for at, both in pairs.items() if id(both) in taken}
         olds, news = [both[: self._width] for both in pairs.values()], list(pairs.values())
-        if news and self.update.batched is not None:
-            if (begun := await self.update.batched.begin(olds, news, writing, leeway)) is None:
+        if news and update.batched is not None:
+            if (begun := await update.batched.begin(olds, news, writing, _NO_LEEWAY)) is None:
                 return None
             news, key_of = list(begun[1]), self._target.rows.key
             if any(key_of(old) != key_of(new) or self._keys_of(old) != self._keys_of(new) for old, new in zip(olds, news)):
                 return None
-        decided: dict[int, tuple[Any, Row]] = {at: (None, proposed[at]) for at, owner in enumerate(found) if owner is None}
-        decided |= zip(pairs, zip(olds, news))
-        return [decided[at] for at in sorted(decided)]
+        return dict(zip(pairs, zip(olds, news)))
 
     async def lock_ahead(self, execution: Execution) -> None:
         """Lock the rows at the primary keys that this run and the next ones propose, as far as VALUES gives them."""
@@ -287,6 +299,11 @@ class OnConflict:
             if txn.read_ts == read_ts:
                 return owners, existing
         raise StatementRetryError("other transactions changed the conflicting rows too often")
+
+
+def _would_change_twice(keys: Sequence[bytes], writing: Writing) -> bool:
+    """Tell whether some primary keys repeat, or belong to rows that the statement has written."""
+    return len(set(keys)) < len(keys) or any(key in writing.touched or key in writing.touched.spilled for key in keys)
 
 
 def _key_finder(arbiters: Sequence[IndexEntries]) -> Callable[[Row], dict[bytes, IndexEntries]]:

@@ -82,11 +82,7 @@ class SetScalar:
         """Return the value for each call.  Raises the errors of the expression."""
         if isinstance(self._scalar, ColumnRef):
             return inputs[self._scalar.name]
-        given = {name: inputs[name] for name in self._names}
-        apart = {name: fields for name, values in given.items() if not values.is_same and (fields := values.fields())}
-        given |= {_field_name(name, at): field for name, fields in apart.items() for at, field in enumerate(fields)}
-        form = self._forms.get(key := frozenset(apart)) or self._forms.setdefault(key, _Form(self._scalar, key))
-        columns = [given[each.name] for each in form.columns]
+        form, columns = self._form_for(inputs)
         if not self._is_volatile and all(each.is_same for each in columns):
             [value] = await self._of_rows(form, [tuple([each.first for each in columns])], run)
             return CallValues.same(self.type, value, count)
@@ -95,6 +91,14 @@ class SetScalar:
             return CallValues.of_array(self.type, (await form.of_arrays.of(batch, run))[0])
         rows = list(zip(*[each.items() for each in columns])) or [()] * count
         return CallValues.of_items(self.type, await self._of_rows(form, rows, run))
+
+    def _form_for(self, inputs: Mapping[str, CallValues]) -> tuple[_Form, list[CallValues]]:
+        """Return the form that takes the rows among some inputs by their fields, where they have these, and the values of its columns."""
+        given = {name: inputs[name] for name in self._names}
+        apart = {name: fields for name, values in given.items() if not values.is_same and (fields := values.fields())}
+        given |= {_field_name(name, at): field for name, fields in apart.items() for at, field in enumerate(fields)}
+        form = self._forms.get(key := frozenset(apart)) or self._forms.setdefault(key, _Form(self._scalar, key))
+        return form, [given[each.name] for each in form.columns]
 
     async def _of_rows(self, form: _Form, rows: Sequence[Row], run: Run) -> list[object]:
         found = HeldRows[Row]("the values of a routine's calls need")

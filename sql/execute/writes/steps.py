@@ -167,7 +167,20 @@ class CompiledWrite:
         return Route(leaves, action, is_row_by_row=self._calls_volatile, shares_table=self._shares_table)
 
     def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, WriteStep]]:
-        write, triggers, command, changeable = self.write, self.triggers, action.command, self._changeable
+        """Yield the steps that a row takes in the table that stores it."""
+        yield from self._completing_steps(action)
+        yield from self._checking_steps(action)
+        if self.write.table.is_view:
+            yield Phase.STORE, _Count()
+            return
+        command = action.command
+        indexes = [index for index in self.write.writer.secondary if command != UPDATE or index.moved_by(self._changeable)]
+        yield from self._storing_steps(command, indexes)
+        yield from self._queueing_steps(command, indexes, is_move=is_move)
+
+    def _completing_steps(self, action: Action) -> Iterator[tuple[Phase, WriteStep]]:
+        """Yield the steps that give a row its final values."""
+        write, triggers, command = self.write, self.triggers, action.command
         # Triggers see the defaults and numbers.  They may change any value, so all checks follow them.
         if triggers is not None and command in triggers.before_row:
             # Uses of sequences and rules would see the order of the rows.
@@ -175,36 +188,43 @@ class CompiledWrite:
             yield Phase.COMPLETE, _BeforeTriggers(triggers, command) if is_alone else _BatchedTriggers(triggers, action, write.target.rows)
         # Generated columns depend on the final values, and checks may read them.
         if command != DELETE and write.rules.generators:
-            generators = {at: rule for at, rule in write.rules.generators.items() if command == INSERT or at in changeable}
+            generators = {at: rule for at, rule in write.rules.generators.items() if command == INSERT or at in self._changeable}
             if generators:
                 yield Phase.COMPLETE, _Generate(write.rules, generators, write.target)
+
+    def _checking_steps(self, action: Action) -> Iterator[tuple[Phase, WriteStep]]:
+        """Yield the checks that need only the row itself."""
+        write, command = self.write, action.command
         # Policies precede constraints, whose errors show values.
         for check in action.new_checks:
             yield Phase.CHECK, _Require(self.scalars([check.scalar], self.columns), check.error)
         if command != DELETE:
-            yield Phase.CHECK, _Constraints(write.rules, write.target, range(len(write.names)) if command == INSERT else changeable)
-        if command != DELETE and write.bounds is not None:
-            yield Phase.CHECK, _WithinBounds(write, write.bounds)
+            yield Phase.CHECK, _Constraints(write.rules, write.target, range(len(write.names)) if command == INSERT else self._changeable)
+            if write.bounds is not None:
+                yield Phase.CHECK, _WithinBounds(write, write.bounds)
         # WITH CHECK OPTION follows the table's constraints, and does not concern a row that ON CONFLICT skips.
         for check in action.view_checks:
             yield Phase.CHECK_VIEW, _Require(self.scalars([check.scalar], self.columns), check.error)
-        if write.table.is_view:
-            yield Phase.STORE, _Count()
-            return
-        yield Phase.STORE, _Store(write, command, self.positions, changeable)
-        indexes = [index for index in write.writer.secondary if command != UPDATE or index.moved_by(changeable)]
+
+    def _storing_steps(self, command: str, indexes: Sequence[IndexEntries]) -> Iterator[tuple[Phase, WriteStep]]:
+        """Yield the steps that write a row and its entries in some secondary indexes."""
+        yield Phase.STORE, _Store(self.write, command, self.positions, self._changeable)
         for index in indexes:
-            yield Phase.STORE, _StoreEntries(write.writer, index, command, self.positions, changeable)
+            yield Phase.STORE, _StoreEntries(self.write.writer, index, command, self.positions, self._changeable)
         if self._shares_table or (self._calls_volatile and not self._calls_only_in_values):
             yield Phase.STORE, _Show(command, to_writes=self._shares_table, to_functions=self._calls_volatile)
-        # Constraints between rows hold at the end of the statement, so their steps only queue keys.
+
+    def _queueing_steps(self, command: str, indexes: Sequence[IndexEntries], *, is_move: bool) -> Iterator[tuple[Phase, WriteStep]]:
+        """Yield the steps that queue work for the end of the statement: constraints between rows, and AFTER triggers."""
+        write, triggers = self.write, self.triggers
         if write.writer.references is not None and (command != INSERT or write.table.foreign_keys):
-            yield Phase.STORE, _ForeignKeys(write.writer.references, command, changeable, is_move=is_move)
-        for index in indexes:
-            if index.is_deferrable and command != DELETE:
-                yield Phase.STORE, _DeferrableKey(index, self.positions)
-            elif isinstance(index, ExclusionEntries) and index.is_exclusive and command != DELETE:
-                yield Phase.STORE, _Exclusion(index, self.positions)
+            yield Phase.STORE, _ForeignKeys(write.writer.references, command, self._changeable, is_move=is_move)
+        if command != DELETE:
+            for index in indexes:
+                if index.is_deferrable:
+                    yield Phase.STORE, _DeferrableKey(index, self.positions)
+                elif isinstance(index, ExclusionEntries) and index.is_exclusive:
+                    yield Phase.STORE, _Exclusion(index, self.positions)
         if triggers is not None and triggers.queues_rows:
             # The events of MERGE follow the order of its rows, and not that of its actions.
             yield Phase.STORE, _AfterTriggers(triggers, command, is_row_by_row=write.command == MERGE, keeps_order=self._keeps_order)
