@@ -56,11 +56,7 @@ def shape_of_values(values: Sequence[Any], type_of_texts: Callable[[list[str]], 
     if not values or depth == DEPTH_MAX:
         return MIXED if values else EMPTY
     if kinds == {dict}:
-        keys = dict.fromkeys(key for value in values for key in value)
-        if len(keys) > FIELDS_MAX or not all(isinstance(key, str) for key in keys):
-            return MIXED
-        fields = {key: shape_of_values([value.get(key) for value in values], type_of_texts, depth + 1) for key in keys}
-        return Shape("struct", parts=fields)
+        return _shape_of_dicts(values, type_of_texts, depth)
     if kinds <= {list, tuple}:
         return Shape("list", parts={"item": shape_of_values([item for value in values for item in value], type_of_texts, depth + 1)})
     if kinds == {str}:
@@ -69,6 +65,15 @@ def shape_of_values(values: Sequence[Any], type_of_texts: Callable[[list[str]], 
         return MIXED
     types = frozenset(_SCALARS.get(kind, JSONB) for kind in kinds)
     return Shape("scalar", next(iter(types)) if len(types) == 1 else _WIDER.get(types, JSONB))
+
+
+def _shape_of_dicts(values: Sequence[dict[Any, Any]], type_of_texts: Callable[[list[str]], SqlType], depth: int) -> Shape:
+    """Return a struct with a field for each key, if the keys are few texts."""
+    keys = dict.fromkeys(key for value in values for key in value)
+    if len(keys) > FIELDS_MAX or not all(isinstance(key, str) for key in keys):
+        return MIXED
+    fields = {key: shape_of_values([value.get(key) for value in values], type_of_texts, depth + 1) for key in keys}
+    return Shape("struct", parts=fields)
 
 
 def merged_shape(one: Shape, other: Shape) -> Shape:

@@ -22,7 +22,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.nested import NestedStatement
-from dsdb.sql.bind.writes.bound_write import SequenceDefault, write_of
+from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault, Write, write_of
 from dsdb.sql.bind.writes.trigger_fields import changed_by_triggers
 from dsdb.sql.bind.writes.triggers import may_only_compute
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -75,6 +75,41 @@ def _is_idempotent(query: WholeQuery, modify: Modify, changed: Set[int]) -> bool
     return is_read_once and column_names(scalars).isdisjoint([write.names[at] for at in changed])
 
 
+def _tables_of(write: Write) -> Sequence[TableDescriptor]:
+    """Return the table of a write, followed by its partitions."""
+    return (write.table,) if write.partitions is None else write.partitions.tree.members
+
+
+def _actions_of(write: Write) -> list[Action]:
+    """Return the actions of a write, with the update of its ON CONFLICT."""
+    update = None if write.conflict is None else write.conflict.update
+    return [*write.actions] if update is None else [*write.actions, update]
+
+
+def _has_unknown_effects(write: Write) -> bool:
+    """Tell whether a write has rules, or triggers that may do more than compute their own row."""
+    if not may_only_compute(write.triggers) or write.table_rules or write.table.is_view:
+        return True
+    return any(partition.triggers for partition in _tables_of(write)[1:])
+
+
+def _updated_positions(write: Write) -> frozenset[int]:
+    """Return the positions of the columns that the updates of a write may change, also through triggers and generated columns."""
+    updates = [action for action in _actions_of(write) if action.command == UPDATE]
+    changed = write.rules.with_generated([at for action in updates for at in action.assigned])
+    if write.triggers is None or not updates:
+        return changed
+    return write.rules.with_generated([*changed, *changed_by_triggers(write.triggers)])
+
+
+def _may_lose_referenced_keys(write: Write, changed: frozenset[int]) -> bool:
+    if write.partitions is not None:
+        return (write.deletes or bool(changed)) and any(table.referenced_by for table in _tables_of(write))
+    if (references := write.writer.references) is None:
+        return False
+    return references.has_children if write.deletes else references.may_lose_keys(changed)
+
+
 class WaitingWrite:
     """What a batch must know of a statement that writes.  Raises OutOfStepError if it cannot wait."""
 
@@ -82,26 +117,17 @@ class WaitingWrite:
         if (modify := query.modify) is None or not isinstance(query.tree, Select) or query.tree.ctes:
             raise OutOfStepError("writes in a WITH clause")
         self._modify, self._write = modify, (write := write_of(modify))
-        members = (write.table,) if write.partitions is None else write.partitions.tree.members
-        if not may_only_compute(write.triggers) or write.table_rules or write.table.is_view or any(each.triggers for each in members[1:]):
+        if _has_unknown_effects(write):
             raise OutOfStepError(f'writes to "{write.table.name}", which has rules, or other triggers than BEFORE each row')
-        actions = [*write.actions, *filter(None, [write.conflict and write.conflict.update])]
-        changed = write.rules.with_generated([at for each in actions if each.command == UPDATE for at in each.assigned])
-        if write.triggers is not None and any(each.command == UPDATE for each in actions):
-            changed = write.rules.with_generated([*changed, *changed_by_triggers(write.triggers)])
-        references = write.writer.references
-        if write.partitions is None:
-            loses_keys = references is not None and (references.has_children if write.deletes else references.may_lose_keys(changed))
-        else:
-            loses_keys = (write.deletes or bool(changed)) and any(each.referenced_by for each in members)
-        if loses_keys:
+        actions, changed = _actions_of(write), _updated_positions(write)
+        if _may_lose_referenced_keys(write, changed):
             raise OutOfStepError(f'may change keys of "{write.table.name}" that other rows refer to')
         is_plain = write.partitions is None and write.triggers is None
         self.is_idempotent = write.command == UPDATE and is_plain and _is_idempotent(query, modify, changed)
         """Whether a run changes nothing that a later run with equal parameters does not set again."""
         self.table, self.triggers = write.table, write.triggers
         self.adds_keys = any(each.command == INSERT for each in actions)
-        self.foreign_keys = [(each, key) for each in members for key in each.foreign_keys]
+        self.foreign_keys = [(table, key) for table in _tables_of(write) for key in table.foreign_keys]
         """Each with its table, which may be a partition."""
         self.sequence_ids: Set[int] = {each.sequence.sequence_id for action in actions for each in action.numbered}
         self.values = None if write.is_ordered or write.triggers else self._values_of_row()

@@ -208,11 +208,7 @@ class PieceWriter:
         self.nodes += len(nodes)
         slots = [each.variable.slot for each in expression.references]
         reads = [f"v[{slot}]" if at is None else f"(v[{slot}] and v[{slot}][{at}])" for slot, (_, at) in zip(slots, places)]
-        flexible = sorted({each.variable.slot for each in expression.references if each.variable.is_flexible})
-        tests = [f"(seen == nesting.steps or run.frame.context() == {source.bind(frame.context(), 'context')} and (seen := nesting.steps))"]
-        tests += [f"t[{slot}] == {source.bind(types[slot], 'type')}" for slot in flexible]
-        tests += [f"len({read} or ()) <= {most}" for read, (given, _) in zip(reads, places) if (most := LENGTHS_MAX.get(given.kind))]
-        tests += [f"run.frame.has_short_items({read})" for read, (given, _) in zip(reads, places) if may_have_long_items(given)]
+        tests = [*self._binding_tests(expression, types), *_length_tests(reads, [given for given, _ in places])]
         with source.block(f"if {' and '.join(tests)}"):
             if not all(map(_is_quick, nodes)):
                 source.line(f"pace.work += {STEP_WORK}")
@@ -225,10 +221,23 @@ class PieceWriter:
                     source.line(f"{result} = {self._scalar(cast, [result])}")
         return True
 
+    def _binding_tests(self, expression: Expression, types: Sequence[SqlType]) -> list[str]:
+        """Return the tests that the context and the types of an expression's records are still those that it was bound for."""
+        context = self.source.bind(self._frame.context(), "context")
+        flexible = sorted({each.variable.slot for each in expression.references if each.variable.is_flexible})
+        tests = [f"(seen == nesting.steps or run.frame.context() == {context} and (seen := nesting.steps))"]
+        return tests + [f"t[{slot}] == {self.source.bind(types[slot], 'type')}" for slot in flexible]
+
     def _scalar(self, scalar: Scalar, arguments: Sequence[str]) -> str:
         writer = ScalarWriter(self.source)
         writer.arguments = {number: self.source.assign(argument, "a") for number, argument in enumerate(arguments, start=1)}
         return writer.value(scalar)
+
+
+def _length_tests(reads: Sequence[str], types: Sequence[SqlType]) -> list[str]:
+    """Return the tests that some values, and their items, are short enough for an inlined scalar."""
+    tests = [f"len({read} or ()) <= {most}" for read, type_ in zip(reads, types) if (most := LENGTHS_MAX.get(type_.kind))]
+    return tests + [f"run.frame.has_short_items({read})" for read, type_ in zip(reads, types) if may_have_long_items(type_)]
 
 
 def _is_quick(node: Scalar) -> bool:
