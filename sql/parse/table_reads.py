@@ -228,25 +228,38 @@ def _conditions(table: exp.Table) -> Iterator[Condition]:
     """Yield the conditions on a table in the WHERE of its own SELECT.
 
     Each is false or NULL if its column is NULL.  So rows can be left out even on the side of an outer join that is extended with NULLs.
-    But they cannot be left out before a sample or a PIVOT, or on the right of a join that chooses among them, as ASOF does.
     """
-    place = table.parent
-    select = place.parent if isinstance(place, exp.From | exp.Join) else None
-    where = select.args.get("where") if isinstance(select, exp.Select) else None
-    if select is None or where is None or select.args.get("sample") or not _has_only(table, "this", "alias") or table.alias_column_names:
+    select = _filtering_select(table)
+    if select is None:
         return
-    if isinstance(place, exp.Join) and (place.method not in ("", "NATURAL") or place.kind not in ("", "INNER", "OUTER", "CROSS")):
-        return
+    where, name = select.args["where"].this, table.alias_or_name
     is_alone = not select.args.get("joins") and not select.args.get("laterals")
-    for part in where.this.flatten() if isinstance(where.this, exp.And) else [where.this]:
+    default_table = name if is_alone else ""
+    for part in where.flatten() if isinstance(where, exp.And) else [where]:
         column, operator, values = _parts(part.unnest())
-        if column is None or column.args.get("db") or (column.table or (table.alias_or_name if is_alone else "")) != table.alias_or_name:
+        if column is None or column.args.get("db") or (column.table or default_table) != name:
             continue
         constants = [_constant(value) for value in values]
         known = tuple(constant for constant in constants if constant is not None)
         if constants and len(known) == len(constants):
             for at, one in enumerate(operator.split()):
                 yield Condition(column.name, one, known if one == "EQ" else known[at : at + 1])
+
+
+def _filtering_select(table: exp.Table) -> exp.Select | None:
+    """Return the SELECT of a table, if it has a WHERE by which rows can be left out early.
+
+    They cannot be left out before a sample or a PIVOT, or on the right of a join that chooses among them, as ASOF does.
+    """
+    place = table.parent
+    select = place.parent if isinstance(place, exp.From | exp.Join) else None
+    if not isinstance(select, exp.Select) or select.args.get("where") is None:
+        return None
+    if select.args.get("sample") or not _has_only(table, "this", "alias") or table.alias_column_names:
+        return None
+    if isinstance(place, exp.Join) and (place.method not in ("", "NATURAL") or place.kind not in ("", "INNER", "OUTER", "CROSS")):
+        return None
+    return select
 
 
 def _parts(node: exp.Expr) -> tuple[exp.Column | None, str, list[exp.Expr]]:

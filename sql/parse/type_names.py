@@ -45,17 +45,12 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     known = KNOWN_TYPE.get(node)
     if known is not None:
         return known
-    position = position_of(node)
-    if node.this is exp.DType.ARRAY and len(node.expressions) == 1:
-        element = type_from(node.expressions[0], find_type)
-        if element.is_array and element.domain is not None:
-            raise FeatureNotSupportedError(f"arrays of {element}, which is an array itself, are not supported", position=position)
-        # PostgreSQL ignores the declared dimensions too.
-        return element if element.is_array else array_of(element)
+    kind, position = node.this, position_of(node)
+    if kind is exp.DType.ARRAY and len(node.expressions) == 1:
+        return _array_type(type_from(node.expressions[0], find_type), position)
     arguments = [capped_int(argument.name) for argument in node.expressions if _is_number(argument)]
     if len(arguments) != len(node.expressions) or node.args.get("nested"):
         raise FeatureNotSupportedError(f"the type {_shown(node)} is not supported", position=position)
-    kind = node.this
     qualified = node.args.get("kind")
     if isinstance(qualified, exp.Dot) and qualified.this.name == "pg_catalog":
         modifiers = [copy_of(argument) for argument in node.expressions]
@@ -65,42 +60,84 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
             message = f"the type {_shown(node)} is supported only in a cast of a single value"
             raise FeatureNotSupportedError(message, hint=f"Use {domain.base} with a CHECK constraint.", position=position)
         return domain.base
+    if kind in _KEYWORDS:
+        return _type_of_keyword(kind, arguments, position)
+    return _type_of_name(node, arguments, find_type)
+
+
+def _array_type(element: SqlType, position: int | None) -> SqlType:
+    if element.is_array and element.domain is not None:
+        raise FeatureNotSupportedError(f"arrays of {element}, which is an array itself, are not supported", position=position)
+    # PostgreSQL ignores the declared dimensions too.
+    return element if element.is_array else array_of(element)
+
+
+def _type_of_keyword(kind: exp.DType, arguments: list[int], position: int | None) -> SqlType:
     if kind in (exp.DType.FLOAT, exp.DType.DOUBLE) and len(arguments) == 1:
         if not 1 <= arguments[0] <= 53:
             raise InvalidParameterError("precision for type float must be between 1 and 53", position=position)
         return REAL if arguments[0] <= 24 else DOUBLE
     if kind is exp.DType.BPCHAR and not arguments:
         return SqlType(TypeName.CHAR)  # only CHAR without a length is CHAR(1)
-    if kind in _KEYWORDS:
-        return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
-    name = _shown(node).lower()
+    return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
+
+
+def _type_of_name(node: exp.DataType, arguments: list[int], find_type: Callable[[Sequence[str]], SqlType | None]) -> SqlType:
+    """Look up a name that is no keyword: among the users' types, then the built-in ones, then the internal names of arrays."""
+    name, qualified, position = _shown(node).lower(), node.args.get("kind"), position_of(node)
     if name == '"bit"':
         return BIT  # only without quotes it is BIT(1)
     if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in name_parts_of(qualified)])) is not None:
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
-        # A table that is called `trigger` or `oid` does not hide the built-in type, but one called `vector` hides that of an extension.
-        # Released versions lacked the newer types, so it hides these too.
-        if not found.row_type_id or (hidden := _BY_WORD.get(name.strip('"'))) is None or hidden.extension or hidden.name.since > 4:
+        if not found.row_type_id or _yields_to_table(name):
             return found
-    if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
-        return _with_arguments(definition, arguments, position)
-    if isinstance(qualified, exp.Dot) and (definition := _BY_WORD.get(qualified.expression.name)) is not None and definition.extension:
+    if (definition := _definition_of(name, qualified)) is not None:
         return _with_arguments(definition, arguments, position)
     if isinstance(qualified, exp.Identifier) and (built_in := _built_in(qualified.name, node)) is not None:
         return type_from(built_in)
-    # PostgreSQL's internal names of array types.
+    if (element := _element_of_internal_name(node, name)) is not None:
+        return array_of(type_from(element, find_type))
+    raise _unknown_type_error(node, name)
+
+
+def _yields_to_table(name: str) -> bool:
+    """Tell whether a name means the row type of a table that has it, and not a built-in type."""
+    # A table that is called `trigger` or `oid` does not hide the built-in type, but one called `vector` hides that of an extension.
+    # Released versions lacked the newer types, so it hides these too.
+    hidden = _BY_WORD.get(name.strip('"'))
+    return hidden is None or bool(hidden.extension) or hidden.name.since > 4
+
+
+def _definition_of(name: str, qualified: exp.Expr | None) -> TypeDefinition | None:
+    """Find a built-in type that has no keyword.  That of an extension may have any schema."""
+    word = name.split("(")[0]
+    definition = _BY_WORD.get(word) or _BY_WORD.get(word.strip('"'))
+    if definition is not None or not isinstance(qualified, exp.Dot):
+        return definition
+    definition = _BY_WORD.get(qualified.expression.name)
+    return definition if definition is not None and definition.extension else None
+
+
+def _element_of_internal_name(node: exp.DataType, name: str) -> exp.DataType | None:
+    """Return the parsed element type for PostgreSQL's internal name of an array type, such as _int4; None for other names."""
+    qualified = node.args.get("kind")
     if isinstance(qualified, exp.Identifier) and qualified.quoted and qualified.name[:1] == "_":
-        return array_of(type_from(_quoted(qualified.name[1:]), find_type))
-    if kind is exp.DType.USERDEFINED and name[:1] == "_":
-        return array_of(type_from(parse_type(name[1:]) if node.expressions else _quoted(name[1:]), find_type))
+        return _quoted(qualified.name[1:])
+    if node.this is exp.DType.USERDEFINED and name[:1] == "_":
+        return parse_type(name[1:]) if node.expressions else _quoted(name[1:])
+    return None
+
+
+def _unknown_type_error(node: exp.DataType, name: str) -> SqlError:
+    kind, qualified, position = node.this, node.args.get("kind"), position_of(node)
     if kind is exp.DType.USERDEFINED and name.split("(")[0] not in _KNOWN_ELSEWHERE:
         shown = ".".join(part.name for part in name_parts_of(qualified)) if '"' in name and qualified else name
-        raise UndefinedObjectError(f'type "{shown}" does not exist', position=position)
+        return UndefinedObjectError(f'type "{shown}" does not exist', position=position)
     if kind in (exp.DType.DATETIME, exp.DType.TINYINT):
         # sqlglot prints the name of the nearest type.
-        raise FeatureNotSupportedError(f"the type {kind.name.lower()} is not supported", hint=f"Use {name}.", position=position)
-    raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
+        return FeatureNotSupportedError(f"the type {kind.name.lower()} is not supported", hint=f"Use {name}.", position=position)
+    return FeatureNotSupportedError(f"the type {name} is not supported", position=position)
 
 
 def information_domain(node: exp.Expr) -> InformationDomain | None:
