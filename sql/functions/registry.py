@@ -260,38 +260,69 @@ def choose(name: str, types: tuple[SqlType, ...]) -> Overload | None:
 
     Raises: AmbiguousFunctionError.
     """
-    candidates = [overload for overload in BY_NAME.get(name, ()) if overload.takes(len(types)) and _accepts(overload, types)]
-    if not any((type_.element or type_).definition.extension for type_ in types):
-        # Every database has the extensions, so they must not make a call ambiguous that PostgreSQL resolves without them.
-        candidates = [overload for overload in candidates if overload.extension is None] or candidates
+    candidates = _candidates(name, types)
     if len(candidates) <= 1:
         return candidates[0] if candidates else None
-    released = [] if name[0].isalpha() else [overload for overload in candidates if overload.since <= 4]
-    known = {type_.name for type_ in types if type_.name is not TypeName.UNKNOWN}
-    if len(known) == 1 and len(types) == 2 and not (name[0].isalpha() and candidates[0].extension):
-        # If one of two operands is UNKNOWN, first assume that it has the type of the other.  But delete(pairs, 'k') takes a text.
-        assumed = [types[1] if types[0].is_unknown else types[0]] * 2 if any(type_.is_unknown for type_ in types) else types
-        same = [overload for overload in candidates if _exact(overload, assumed) == len(types)]
-        if same:
-            return same[0]
+    if (exact := _exact_for_pair(name, candidates, types)) is not None:
+        return exact
+    best = _with_best_scores(candidates, types)
+    if all(type_.name is not TypeName.UNKNOWN for type_ in types):
+        return best[0]
+    for rule in (_by_categories, _by_known_type):
+        if len(found := rule(best, types)) == 1:
+            return found[0]
+    # A newer operator must not make the call of a released program ambiguous.
+    released = [overload for overload in candidates if overload.since <= 4]
+    if len(released) == 1 and not name[0].isalpha():
+        return released[0]
+    raise AmbiguousFunctionError(f"{_call_text(name, types)} is not unique", hint="cast the arguments to the types that you mean")
+
+
+def _candidates(name: str, types: Sequence[SqlType]) -> list[Overload]:
+    """Return the overloads that accept some types, in the order of their definitions."""
+    candidates = [overload for overload in BY_NAME.get(name, ()) if overload.takes(len(types)) and _accepts(overload, types)]
+    if any((type_.element or type_).definition.extension for type_ in types):
+        return candidates
+    # Every database has the extensions, so they must not make a call ambiguous that PostgreSQL resolves without them.
+    return [overload for overload in candidates if overload.extension is None] or candidates
+
+
+def _only_known_type(types: Sequence[SqlType]) -> SqlType | None:
+    """Return the first type that is not UNKNOWN, if all such types have one name."""
+    known = [type_ for type_ in types if type_.name is not TypeName.UNKNOWN]
+    return known[0] if len({type_.name for type_ in known}) == 1 else None
+
+
+def _exact_for_pair(name: str, candidates: list[Overload], types: Sequence[SqlType]) -> Overload | None:
+    """Return the overload for exactly two operands of one type.  An UNKNOWN operand is assumed to have the type of the other."""
+    if len(types) != 2 or (known := _only_known_type(types)) is None:
+        return None
+    if name[0].isalpha() and candidates[0].extension:
+        return None  # delete(pairs, 'k') takes a text
+    assumed = [known, known] if any(type_.is_unknown for type_ in types) else types
+    return next((overload for overload in candidates if _exact(overload, assumed) == 2), None)
+
+
+def _with_best_scores(candidates: list[Overload], types: Sequence[SqlType]) -> list[Overload]:
+    """Keep the overloads with the most exact matches, and of these those with the most preferred types."""
     for score in (_exact, _preferred):
         best = max(score(overload, types) for overload in candidates)
         candidates = [overload for overload in candidates if score(overload, types) == best]
-    # As a last resort, UNKNOWN arguments count as the only known type: time + '1 hour' adds an interval, because a time converts to one.
-    same_types = [next(type_ for type_ in types if type_.name in known)] * len(types) if len(known) == 1 else None
-    alike = [overload for overload in candidates if same_types is not None and _accepts(overload, same_types)]
+    return candidates
+
+
+def _by_categories(candidates: list[Overload], types: Sequence[SqlType]) -> list[Overload]:
+    """Keep the overloads that have the best category for each UNKNOWN argument."""
     for index, type_ in enumerate(types):
-        if type_.name is TypeName.UNKNOWN:
+        if candidates and type_.name is TypeName.UNKNOWN:
             candidates = _of_one_category(candidates, index)
-            if not candidates:
-                break
-    if not candidates or (len(candidates) > 1 and TypeName.UNKNOWN in {type_.name for type_ in types}):
-        if len(alike) == 1:
-            return alike[0]
-        if len(released) == 1:
-            return released[0]  # a newer overload must not make the call of a released program ambiguous
-        raise AmbiguousFunctionError(f"{_call_text(name, types)} is not unique", hint="cast the arguments to the types that you mean")
-    return candidates[0]
+    return candidates
+
+
+def _by_known_type(candidates: list[Overload], types: Sequence[SqlType]) -> list[Overload]:
+    """Keep the overloads that take the only known type everywhere: time + '1 hour' adds an interval, because a time converts to one."""
+    known = _only_known_type(types)
+    return [] if known is None else [overload for overload in candidates if _accepts(overload, [known] * len(types))]
 
 
 def _call_text(name: str, types: Sequence[SqlType]) -> str:

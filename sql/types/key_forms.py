@@ -112,14 +112,24 @@ def compare_alike(one: SqlType, other: SqlType, *, only_equality: bool = False) 
         return one.kind is other.kind
     if keeps_keys(one, other) or keeps_keys(other, one):
         return True
-    # Deterministic collations agree on what is equal.
-    are_deterministic = all(each.collation is None or each.collation.is_deterministic for each in (one, other))
-    if order_of(one.collation) != order_of(other.collation) and not (only_equality and are_deterministic):
+    if not _collate_alike(one, other, only_equality=only_equality):
         return False
     if not only_equality and one.fields and other.fields and (_orders_in(one) != _orders_in(other) or _keeps_padding(one)):
         return False
-    one, other = (TEXT if each.definition.is_padded and each.length else each.base.plain for each in (one, other))
+    one, other = _compared_as(one), _compared_as(other)
     return one == other if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
+
+
+def _collate_alike(one: SqlType, other: SqlType, *, only_equality: bool) -> bool:
+    if order_of(one.collation) == order_of(other.collation):
+        return True
+    # Deterministic collations agree on what is equal.
+    return only_equality and all(each.collation is None or each.collation.is_deterministic for each in (one, other))
+
+
+def _compared_as(type_: SqlType) -> SqlType:
+    """Return the type without modifiers whose keys compare as those of a type do."""
+    return TEXT if type_.definition.is_padded and type_.length else type_.base.plain
 
 
 def _orders_in(type_: SqlType) -> object:
