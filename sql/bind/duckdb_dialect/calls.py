@@ -128,17 +128,7 @@ def call(node: exp.Expr, scope: Scope) -> Value:
     if isinstance(node, exp.Filter):
         clauses.conditions.append(condition(node.expression.this, rows).sql)
         node = node.this
-    name, nodes = _name_and_arguments(node)
-    if name in ("first", "last") and clauses.over:
-        name += "_value"
-    if nodes and isinstance(nodes[-1], exp.IgnoreNulls | exp.RespectNulls):
-        name, nodes[-1] = name + "/ignore_nulls" * isinstance(nodes[-1], exp.IgnoreNulls), nodes[-1].this
-    if nodes and isinstance(nodes[-1], exp.Order) and nodes[-1].this:
-        clauses.order, nodes[-1] = _order(nodes[-1], rows), nodes[-1].this
-    if nodes and isinstance(nodes[0], exp.Distinct):
-        clauses.distinct, nodes[:1] = "DISTINCT ", nodes[0].expressions
-    if name == "count" and nodes == [exp.Star()]:
-        nodes = []
+    name, nodes = _without_modifiers(node, clauses, rows)
     if name == "count" and len(nodes) == 1 and isinstance(nodes[0], exp.Tuple):
         parts = [settled(rows.value(each)) for each in nodes[0].expressions]
         return _aggregate(name, [combined(f"ROW({listed(parts)})", "record", parts)], clauses)
@@ -151,6 +141,22 @@ def call(node: exp.Expr, scope: Scope) -> Value:
     if clauses != _Clauses(conditions=list(scope.cell)):
         raise refusal(f"{name.replace('/', ' with ')} as an aggregate or a window function")
     return _scalar(name, nodes, scope)
+
+
+def _without_modifiers(node: exp.Expr, clauses: _Clauses, rows: Scope) -> tuple[str, list[exp.Expr]]:
+    """Return the name and the bare arguments of a call.  DISTINCT and ORDER BY move to `clauses`, and IGNORE NULLS to the name."""
+    name, nodes = _name_and_arguments(node)
+    if name in ("first", "last") and clauses.over:
+        name += "_value"
+    if nodes and isinstance(nodes[-1], exp.IgnoreNulls | exp.RespectNulls):
+        name, nodes[-1] = name + "/ignore_nulls" * isinstance(nodes[-1], exp.IgnoreNulls), nodes[-1].this
+    if nodes and isinstance(nodes[-1], exp.Order) and nodes[-1].this:
+        clauses.order, nodes[-1] = _order(nodes[-1], rows), nodes[-1].this
+    if nodes and isinstance(nodes[0], exp.Distinct):
+        clauses.distinct, nodes[:1] = "DISTINCT ", nodes[0].expressions
+    if name == "count" and nodes == [exp.Star()]:
+        nodes = []
+    return name, nodes
 
 
 def _name_and_arguments(node: exp.Expr) -> tuple[str, list[exp.Expr]]:
@@ -231,7 +237,11 @@ def _scalar(name: str, nodes: Sequence[exp.Expr], scope: Scope) -> Value:
         return special
     if not is_translated(name) and (macro := expanded_macro(name, nodes, scope, is_table=False)):
         return macro[1].value(macro[0])._replace(literal=None)
-    values = list(map(scope.value, nodes))
+    return _scalar_of_values(name, list(map(scope.value, nodes)), scope)
+
+
+def _scalar_of_values(name: str, values: list[Value], scope: Scope) -> Value:
+    """Translate the call of a function that needs only the values of its arguments, not their syntax."""
     if name == "getvariable" and len(values) == 1:
         return variable(constant(values[0], "the name of a variable"), scope)
     if name in ("grouping", "grouping_id"):

@@ -40,21 +40,29 @@ def adapted(text: str, translation: Translation) -> list[str]:
     words = masked(text)
     if (head := _TABLE.match(words)) is None:
         return [text]
-    table, is_new = written(text, head, "table"), head["options"] is not None
+    is_new = head["options"] is not None
     starts = list(_item_starts(words, head.end() + is_new)) if not is_new or words.startswith("(", head.end()) else []
     columns = [found for at in starts if (found := _COLUMN.match(words, at)) and (is_new or found[0].split()[0].lower() == "add")]
     places = [each.end() for each in (*columns, *[_NEW_TYPE.match(words, at) for at in starts]) if each]
     if any(_NESTED_TYPE.match(words, at) for at in places):
         raise refusal("a column of type STRUCT, MAP or UNION")
-    names = [name for name in [each["name"] for each in columns] if name[0] != '"' and name != unquoted(name)]
-    if names and head["if"] and translation.ask(f"SELECT 1 WHERE to_regclass({quoted_text(table)}) IS NOT NULL", Wanted.ROWS):
-        names = []
-    if names and is_new and "." not in head["table"]:
-        table = schema_of_new_table(translation, is_temporary="temp" in head["options"].lower()) + table
+    renames = _restoring_capitals(written(text, head, "table"), head, [each["name"] for each in columns], translation)
     if not is_new and (renaming := _NEW_NAME.match(words, head.end())):
         return [text[: renaming.end(1)] + quoted_name(renaming[2]) + text[renaming.end() :]]
     text = substituted(_TYPE, text, lambda found: DUCKDB_TYPES.get(found[0].lower(), "varchar") if found.start() in places else None)
-    return [text, *[f"ALTER TABLE {table} RENAME COLUMN {name} TO {quoted_name(name)}" for name in names]]
+    return [text, *renames]
+
+
+def _restoring_capitals(table: str, head: re.Match[str], columns: list[str], translation: Translation) -> list[str]:
+    """Return the statements that rename new columns to their written names.  head: the start of the statement, as `_TABLE` finds it."""
+    names = [name for name in columns if name[0] != '"' and name != unquoted(name)]
+    if not names:
+        return []
+    if head["if"] and translation.ask(f"SELECT 1 WHERE to_regclass({quoted_text(table)}) IS NOT NULL", Wanted.ROWS):
+        return []
+    if head["options"] is not None and "." not in head["table"]:
+        table = schema_of_new_table(translation, is_temporary="temp" in head["options"].lower()) + table
+    return [f"ALTER TABLE {table} RENAME COLUMN {name} TO {quoted_name(name)}" for name in names]
 
 
 def schema_of_new_table(translation: Translation, *, is_temporary: bool) -> str:

@@ -101,27 +101,35 @@ def _arithmetic(sign: str, left: Value, right: Value) -> Value:
         raise refusal(f"a string without a cast as an operand of {sign}")
     if not {left.kind, right.kind}.issubset(NUMBERS + UNTYPED):
         return applied(sign, left, right)
-    type_ = common_type([left.type, right.type])
-    if {left.type, right.type} == {"SMALLINT", "INTEGER"} and any(
-        each.literal and abs(int(each.literal)) < 2**15 for each in (left, right)
-    ):
-        type_ = "SMALLINT"
+    type_ = _arithmetic_type(left, right)
     if type_ == "VARCHAR":
         raise refusal(f"{sign} of parameters without a cast")
     if sign == "/" or (sign == "//" and type_ not in INTEGERS):
         return _quotient(left, right, "FLOAT" if type_ == "FLOAT" else "DOUBLE", allows_zero=sign == "/")
     if type_.startswith("DECIMAL"):
-        left, right = [cast(each, type_) if each.type in UNTYPED else each for each in (left, right)]
-        first, second = scale_of(left.type), scale_of(right.type)
-        if first is not None and second is not None:
-            type_ = f"DECIMAL(*,{first + second if sign == '*' else max(first, second)})"
-        return filled(f"{{0}} {sign} {{1}}", type_, left, right)
+        return _decimal_arithmetic(sign, left, right, type_)
     if sign == "%" and left.type == "DOUBLE" and right.type in INTEGERS:
         return filled("trunc({0})::bigint % {1} + ({0} - trunc({0}))", type_, left, right)
     if sign == "%" and type_ in ("FLOAT", "DOUBLE"):
         return native("mod", type_, cast(left, type_), cast(right, type_))
     template = f"{{0}} {sign[0]} {{1}}" if (sign, type_) != ("//", "HUGEINT") else "div({0}, {1})::numeric(38,0)"
     return filled(template, type_, cast(left, type_), cast(right, type_))
+
+
+def _arithmetic_type(left: Value, right: Value) -> str:
+    """Return the type in which DuckDB computes with two numbers.  A small literal does not widen a SMALLINT."""
+    type_ = common_type([left.type, right.type])
+    if {left.type, right.type} != {"SMALLINT", "INTEGER"}:
+        return type_
+    return "SMALLINT" if any(each.literal and abs(int(each.literal)) < 2**15 for each in (left, right)) else type_
+
+
+def _decimal_arithmetic(sign: str, left: Value, right: Value, type_: str) -> Value:
+    left, right = [cast(each, type_) if each.type in UNTYPED else each for each in (left, right)]
+    first, second = scale_of(left.type), scale_of(right.type)
+    if first is not None and second is not None:
+        type_ = f"DECIMAL(*,{first + second if sign == '*' else max(first, second)})"
+    return filled(f"{{0}} {sign} {{1}}", type_, left, right)
 
 
 def _quotient(left: Value, right: Value, type_: str, *, allows_zero: bool) -> Value:

@@ -20,8 +20,7 @@ def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:
     """Translate a list of outputs, and add their aliases to the scope."""
     found: list[Column] = []
     for node in nodes:
-        alias, inner = (node.alias, node.this) if isinstance(node, exp.Alias | exp.PivotAlias | exp.Subquery) and node.alias else ("", node)
-        inner = node if isinstance(node, exp.Subquery) else without_parentheses(inner)
+        alias, inner = _alias_and_expression(node)
         if _is_star(inner) and not alias:
             found += _star(inner, scope)
         elif isinstance(inner, exp.Like | exp.ILike | exp.SimilarTo) and _is_star(inner.this) and not alias:
@@ -37,14 +36,27 @@ def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:
             found += [each._replace(name=each.name or alias or output_name(node)) for each in parts]
         else:
             value = settled(scope.value(inner))
-            name = alias or (
-                scope.find_path([each.name for each in inner.parts]).name if isinstance(inner, exp.Column) else output_name(node)
-            )
-            found.append(Column(name, value))
+            found.append(Column(alias or _default_name(node, inner, scope), value))
             scope.outputs += found[-1:] if alias else []
     if not found:
         raise UndefinedColumnError("the query has no columns")
     return found
+
+
+def _alias_and_expression(node: exp.Expr) -> tuple[str, exp.Expr]:
+    """Split an output.  The alias is empty if it has none."""
+    if isinstance(node, exp.Subquery):
+        return node.alias, node
+    if isinstance(node, exp.Alias | exp.PivotAlias) and node.alias:
+        return node.alias, without_parentheses(node.this)
+    return "", without_parentheses(node)
+
+
+def _default_name(node: exp.Expr, expression: exp.Expr, scope: Scope) -> str:
+    """Name an output without an alias.  A column keeps the letter case of its definition."""
+    if isinstance(expression, exp.Column):
+        return scope.find_path([each.name for each in expression.parts]).name
+    return output_name(node)
 
 
 def _calls(node: exp.Expr, name: str) -> list[exp.Anonymous]:
@@ -126,13 +138,27 @@ def _is_star(node: exp.Expr) -> bool:
 
 
 def _star(node: exp.Expr, scope: Scope) -> list[Column]:
+    """Expand `*` or `t.*`, with its EXCLUDE, REPLACE and RENAME."""
     star, table = (node.this, node.table.lower()) if isinstance(node, exp.Column) else (node, "")
+    columns = _star_columns(node, table, scope)
+    changed = _star_changes(star, table, columns, scope)
+    scope.outputs += filter(None, changed.values())
+    return [kept for each in columns if (kept := changed.get(each, each)) is not None]
+
+
+def _star_columns(node: exp.Expr, table: str, scope: Scope) -> list[Column]:
+    """Return the columns of all tables or of one, or the fields of a struct.  Raises UndefinedColumnError."""
     columns = [each for each in scope.columns if (each.table.lower() == table and not each.is_virtual if table else not each.is_hidden)]
     columns = [each._replace(is_hidden=False) for each in columns]
     if isinstance(node, exp.Column) and (node.db or (not columns and matching(scope.columns, table))):
         columns = list(starmap(Column, fields(scope.find_path([each.name for each in node.parts[:-1]]).value).items()))
     if not columns:
         raise UndefinedColumnError(f"{table and table + '.'}* matches no columns")
+    return columns
+
+
+def _star_changes(star: exp.Expr, table: str, columns: list[Column], scope: Scope) -> dict[Column, Column | None]:
+    """Return what takes the place of each column that a star replaces or renames, and None for those that it excludes."""
     changed: dict[Column, Column | None] = {}
     for name in star.args.get("except_") or ():
         excluded = matching(columns, name.name, name.text("table"))
@@ -145,8 +171,7 @@ def _star(node: exp.Expr, scope: Scope) -> list[Column]:
     for item in star.args.get("rename") or ():
         column = only(matching(columns, item.this.name, item.this.text("table")), item.this.name)
         changed[column] = column._replace(name=item.alias)
-    scope.outputs += filter(None, changed.values())
-    return [kept for each in columns if (kept := changed.get(each, each)) is not None]
+    return changed
 
 
 def expanded(node: exp.Expr, scope: Scope) -> list[Column] | None:

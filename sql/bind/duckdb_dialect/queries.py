@@ -144,24 +144,17 @@ def where_clause(node: exp.Expr, scope: Scope, conditions: Sequence[str] = ()) -
 
 
 def _select(node: exp.Select, outer: Scope) -> Query:
-    source = joined(node.args["from_"].this, node.args.get("joins") or (), outer) if node.args.get("from_") else Source("", ())
-    if sample := node.args.get("sample"):
-        source = sampled(source, sample, outer)
+    source = _from_clause(node, outer)
     scope = outer.inner(source.columns)
     scope.windows = {each.name.lower(): each for each in node.args.get("windows") or ()}
     outputs = outputs_of(node.expressions, scope)
-    clauses, grouped = (source.sql and f"FROM {source.sql}") + where_clause(node, scope, source.conditions), list[str]()
-    if group := node.args.get("group"):
-        clauses += _group_clause(group, outputs, scope, grouped)
-    if having := node.args.get("having"):
-        clauses += f" HAVING {condition(having.this, replace(scope, grouped=grouped)).sql}"
+    clauses = _clauses_up_to_having(node, source, outputs, scope)
     keys, distinct, qualify = _order_keys(node, outputs, scope), node.args.get("distinct"), node.args.get("qualify")
     on = [_key(each, outputs, scope) for each in distinct.args["on"].expressions] if distinct and distinct.args.get("on") else []
     if qualify or on:
+        # Both filter after the window functions, so a sub-query computes all values first.
         test = condition(qualify.this, scope) if qualify else Value("TRUE", "BOOLEAN")
-        values = list(dict.fromkeys([*[each.value for each in outputs], *[value for value, _ in keys], *on, test]))
-        rows = scope.source(select([Column(f"c{at}", each) for at, each in enumerate(values)], clauses))
-        moved = {value: column.value for value, column in zip(values, rows.columns)}
+        rows, moved = _computed_below([*[each.value for each in outputs], *[value for value, _ in keys], *on, test], clauses, scope)
         outputs, keys = [Column(each.name, moved[each.value]) for each in outputs], [(moved[value], way) for value, way in keys]
         clauses = f"FROM {rows.sql} WHERE {moved[test].sql}"
         if on:
@@ -169,6 +162,30 @@ def _select(node: exp.Select, outer: Scope) -> Query:
             clauses = f"FROM (SELECT *, row_number() OVER ({window}) AS place {clauses}) {rows.alias} WHERE place = 1"
     query = select(outputs, clauses + _order_clause(keys, outputs), "SELECT DISTINCT" if distinct and not on else "SELECT")
     return _limited(query, node, outer)
+
+
+def _from_clause(node: exp.Select, outer: Scope) -> Source:
+    """Translate FROM and USING SAMPLE."""
+    source = joined(node.args["from_"].this, node.args.get("joins") or (), outer) if node.args.get("from_") else Source("", ())
+    sample = node.args.get("sample")
+    return sampled(source, sample, outer) if sample else source
+
+
+def _clauses_up_to_having(node: exp.Select, source: Source, outputs: Sequence[Column], scope: Scope) -> str:
+    """Return the SQL of FROM, WHERE, GROUP BY and HAVING."""
+    clauses, grouped = (source.sql and f"FROM {source.sql}") + where_clause(node, scope, source.conditions), list[str]()
+    if group := node.args.get("group"):
+        clauses += _group_clause(group, outputs, scope, grouped)
+    if having := node.args.get("having"):
+        clauses += f" HAVING {condition(having.this, replace(scope, grouped=grouped)).sql}"
+    return clauses
+
+
+def _computed_below(values: Sequence[Value], clauses: str, scope: Scope) -> tuple[Source, dict[Value, Value]]:
+    """Return a sub-query that computes each of some values once, and its column for each."""
+    unique = list(dict.fromkeys(values))
+    rows = scope.source(select([Column(f"c{at}", each) for at, each in enumerate(unique)], clauses))
+    return rows, {value: column.value for value, column in zip(unique, rows.columns)}
 
 
 def _group_clause(group: exp.Expr, outputs: Sequence[Column], scope: Scope, grouped: list[str]) -> str:

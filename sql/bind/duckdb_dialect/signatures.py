@@ -301,31 +301,60 @@ def _takes(parameter: str, value: Value) -> bool:
 
 def resolve(name: str, arguments: Sequence[Value]) -> tuple[str, str, list[Value]]:
     """Return the template of a call, its type, and its converted arguments.  Raises FeatureNotSupportedError."""
-    for parameters, result, template in SCALARS.get(name) or AGGREGATES.get(name) or ():
-        if len(parameters) != len(arguments) or not all(map(_takes, parameters, arguments)):
-            continue
-        pairs = list(zip(parameters, arguments))
-        common = common_type(
-            [value.type[:-2] if wanted == "T[]" else value.type for wanted, value in pairs if wanted in (*_GENERIC, "T[]")]
-        )
-        types = {**dict.fromkeys(_GENERIC, common), "INT": "INTEGER", "T[]": list_of(common)}
-        types["MAP"] = object_type("MAP", {"key": common, "value": "BIGINT"})
-        converted = [settled(value) if wanted in ("ANY", "DECIMAL") else cast(value, types.get(wanted, wanted)) for wanted, value in pairs]
-        type_ = re.sub(r"\(.*,", "(38,", arguments[0].type) if result == "DECIMAL" else types.get(result, result)
-        template = re.sub(r"@(\w+)", lambda found: native_name(found[1]), written := template.replace("{name}", name.partition("/")[0]))
-        is_native, has_items = template != written, "T[]" in parameters or "array_agg" in template
-        if is_native and "T" not in parameters and (not is_plain(common) or (common == "TIMESTAMPTZ" and result in ("T[]", "MAP"))):
-            break
-        if (is_nested(common) or (has_items and kind_of(common) == "LIST")) and _COMPARING.search(template):
-            break
-        if is_native or result in ("TINYINT", "BIGINT"):
-            template = f"CAST({template} AS {own_type(type_)})"
-        if has_items:
-            converted = [as_item(value) if wanted == "T" else value for wanted, value in zip(parameters, converted)]
-            if result == "T" and kind_of(common) == "LIST":
-                template = from_item(Value("<item>", common)).sql.replace("{}", "{{}}").replace("<item>", f"({template})")
-        return template, type_, list(map(exactly_typed, converted)) if is_native else converted
-    raise refusal(f"{name.replace('/i', ' with i')}({', '.join([kind_of(settled(each).type) for each in arguments])})")
+    signature = _first_signature(name, arguments)
+    resolved = None if signature is None else _instantiated(signature, name, arguments)
+    if resolved is None:
+        raise refusal(f"{name.replace('/i', ' with i')}({', '.join([kind_of(settled(each).type) for each in arguments])})")
+    return resolved
+
+
+def _first_signature(name: str, arguments: Sequence[Value]) -> Signature | None:
+    for signature in SCALARS.get(name) or AGGREGATES.get(name) or ():
+        if len(signature.parameters) == len(arguments) and all(map(_takes, signature.parameters, arguments)):
+            return signature
+    return None
+
+
+def _instantiated(signature: Signature, name: str, arguments: Sequence[Value]) -> tuple[str, str, list[Value]] | None:
+    """Do what `resolve` does, for one overload.  Return None if its template is wrong for the type of the generic arguments."""
+    parameters, result = signature.parameters, signature.result
+    types = _actual_types(parameters, arguments)
+    common = types["T"]
+    converted = [_converted(value, wanted, types) for wanted, value in zip(parameters, arguments)]
+    type_ = re.sub(r"\(.*,", "(38,", arguments[0].type) if result == "DECIMAL" else types.get(result, result)
+    written = signature.template.replace("{name}", name.partition("/")[0])
+    template = re.sub(r"@(\w+)", lambda found: native_name(found[1]), written)
+    is_native, has_items = template != written, "T[]" in parameters or "array_agg" in template
+    has_json = is_nested(common) or (has_items and kind_of(common) == "LIST")
+    if (is_native and not _runs_natively(signature, common)) or (has_json and _COMPARING.search(template)):
+        return None
+    if is_native or result in ("TINYINT", "BIGINT"):
+        template = f"CAST({template} AS {own_type(type_)})"
+    if has_items:
+        converted = [as_item(value) if wanted == "T" else value for wanted, value in zip(parameters, converted)]
+        if result == "T" and kind_of(common) == "LIST":
+            template = from_item(Value("<item>", common)).sql.replace("{}", "{{}}").replace("<item>", f"({template})")
+    return template, type_, list(map(exactly_typed, converted)) if is_native else converted
+
+
+def _actual_types(parameters: Sequence[str], arguments: Sequence[Value]) -> dict[str, str]:
+    """Return the types that the placeholders of a signature stand for in a call."""
+    generic = [(wanted, value) for wanted, value in zip(parameters, arguments) if wanted in (*_GENERIC, "T[]")]
+    common = common_type([value.type[:-2] if wanted == "T[]" else value.type for wanted, value in generic])
+    types = {**dict.fromkeys(_GENERIC, common), "INT": "INTEGER", "T[]": list_of(common)}
+    types["MAP"] = object_type("MAP", {"key": common, "value": "BIGINT"})
+    return types
+
+
+def _converted(value: Value, parameter: str, types: dict[str, str]) -> Value:
+    return settled(value) if parameter in ("ANY", "DECIMAL") else cast(value, types.get(parameter, parameter))
+
+
+def _runs_natively(signature: Signature, common: str) -> bool:
+    """Tell whether DuckDB's own function can take and return the values of an overload for a generic type."""
+    if "T" in signature.parameters:
+        return True
+    return is_plain(common) and not (common == "TIMESTAMPTZ" and signature.result in ("T[]", "MAP"))
 
 
 def applied(name: str, *arguments: Value) -> Value:

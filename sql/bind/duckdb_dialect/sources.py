@@ -127,37 +127,52 @@ def joined(first: exp.Expr, joins: Sequence[exp.Join], scope: Scope) -> Source:
 
 
 def _join(join: exp.Join, left: Source, right: Source, outer: Scope) -> Source:
-    is_outer, is_semi = join.side in ("RIGHT", "FULL"), join.kind in ("SEMI", "ANTI")
-    if join.method not in ("", "NATURAL", "ASOF") or (join.method == "ASOF" and (is_outer or is_semi)) or (is_semi and join.side):
-        raise refusal(" ".join(filter(None, (join.method, join.side, join.kind, "JOIN"))))
-    if is_outer and left.conditions:
-        raise refusal(f"{join.side} JOIN after SEMI JOIN or ANTI JOIN")
+    _check_join(join, left)
     scope, on = outer.inner([*left.columns, *right.columns]), join.args.get("on")
-    names = [each.name for each in join.args.get("using") or ()]
-    common = [each.name for each in stored_columns(right.columns) if matching(left.columns, each.name)]
-    if join.method == "NATURAL" and not (names := common):
-        raise refusal("NATURAL JOIN without common columns")
-    pairs = {only(matching(left.columns, name), name): only(matching(right.columns, name), name) for name in names}
+    pairs = _using_pairs(join, left, right)
     comparisons = [("=", one.value, other.value) for one, other in pairs.items()]
     if join.method == "ASOF":
         comparisons[-1:] = [(">=", one, other) for _, one, other in comparisons[-1:]]
         sql = _as_of(_comparisons(on, right, scope) if on else comparisons, left, right, scope)
     else:
         test = condition(on, scope).sql if on else " AND ".join([compared(*each).sql for each in comparisons]) or "TRUE"
-        if is_semi:
+        if join.kind in ("SEMI", "ANTI"):
             exists = f"{'NOT ' * (join.kind == 'ANTI')}EXISTS (SELECT 1 FROM {right.sql} WHERE {test})"
             return left._replace(conditions=(*left.conditions, exists))
         sql = f"{right.sql} ON {test}"
+    return Source(f"{left.sql} {join.side} JOIN {sql}", _joined_columns(join.side, left, right, pairs), left.conditions)
+
+
+def _check_join(join: exp.Join, left: Source) -> None:
+    """Refuse the kinds of joins that have no translation."""
+    is_outer, is_semi = join.side in ("RIGHT", "FULL"), join.kind in ("SEMI", "ANTI")
+    if join.method not in ("", "NATURAL", "ASOF") or (join.method == "ASOF" and (is_outer or is_semi)) or (is_semi and join.side):
+        raise refusal(" ".join(filter(None, (join.method, join.side, join.kind, "JOIN"))))
+    if is_outer and left.conditions:
+        raise refusal(f"{join.side} JOIN after SEMI JOIN or ANTI JOIN")
+
+
+def _using_pairs(join: exp.Join, left: Source, right: Source) -> dict[Column, Column]:
+    """Return the right column for each left one that USING or NATURAL compares."""
+    names = [each.name for each in join.args.get("using") or ()]
+    if join.method == "NATURAL":
+        names = [each.name for each in stored_columns(right.columns) if matching(left.columns, each.name)]
+        if not names:
+            raise refusal("NATURAL JOIN without common columns")
+    return {only(matching(left.columns, name), name): only(matching(right.columns, name), name) for name in names}
+
+
+def _joined_columns(side: str, left: Source, right: Source, pairs: dict[Column, Column]) -> list[Column]:
+    """Return the columns of a join.  Each pair of USING shows as one column, at the place of the left one."""
     columns = []
     for column in left.columns:
-        if is_outer and column in pairs:
-            other = pairs[column]
-            columns.append(
-                other._replace(table="") if join.side == "RIGHT" else Column(column.name, called("coalesce", column.value, other.value))
-            )
-        columns.append(column._replace(is_hidden=True) if is_outer and column in pairs else column)
-    columns += [each._replace(is_hidden=each.is_virtual or each in pairs.values()) for each in right.columns]
-    return Source(f"{left.sql} {join.side} JOIN {sql}", columns, left.conditions)
+        if side not in ("RIGHT", "FULL") or column not in pairs:
+            columns.append(column)
+            continue
+        other = pairs[column]
+        merged = other._replace(table="") if side == "RIGHT" else Column(column.name, called("coalesce", column.value, other.value))
+        columns += [merged, column._replace(is_hidden=True)]
+    return columns + [each._replace(is_hidden=each.is_virtual or each in pairs.values()) for each in right.columns]
 
 
 def _comparisons(node: exp.Expr, right: Source, scope: Scope) -> list[_Comparison]:

@@ -363,20 +363,42 @@ def cast(value: Value, target: str) -> Value:
         return cast(opened(value), target)
     if (is_nested(value.type) or is_nested(target)) and value.type != "NULL[]":
         return _nested_cast(value, target)
-    if given == "UNKNOWN" and value.is_argument and wanted in EXACT:
+    if given == "UNKNOWN":
+        return _from_unknown(value, target)
+    if wanted == "VARCHAR":
+        return _to_text(value)
+    if given == "VARCHAR":
+        return _from_text(value, target)
+    if (emulated := _emulated_cast(value, target)) is not None:
+        return emulated
+    if value.type == "NULL[]" and wanted == "LIST":
+        return _through_text(value, target)
+    if _converts_alike(value, target):
+        return _plain(value, target)
+    if given == wanted == "LIST":
+        return mapped(value, cast(item_of(value), target[:-2]))
+    raise refusal(f"a cast from {value.type} to {target}")
+
+
+def _from_unknown(value: Value, target: str) -> Value:
+    """Give a type to a string or a parameter."""
+    wanted = kind_of(target)
+    if value.is_argument and wanted in EXACT:
         # EXECUTE would round its argument, whereas DuckDB would compute in the argument's type.
         template = "CASE WHEN {0}::numeric = {0}::numeric::{type} THEN '' ELSE 'declare a type in PREPARE for ' END || {0}::numeric"
         return _plain(_plain(filled(template, "VARCHAR", value, type=own_type(target)), "DECIMAL"), target)
-    if given == "UNKNOWN" and (wanted == "VARCHAR" or value.literal is None):
+    if wanted == "VARCHAR" or value.literal is None:
         return _plain(value, target)._replace(literal=value.literal)
-    if wanted == "VARCHAR":
-        return _to_text(value)
+    return _from_text(value, target)
+
+
+def _emulated_cast(value: Value, target: str) -> Value | None:
+    """Spell out a cast of JSON, a number or a Boolean that dsdb lacks, or that gives other values there.  None for other casts."""
+    given, wanted = value.kind, kind_of(target)
     if given == "JSON" and wanted in ("BOOLEAN", "DOUBLE"):
         return _from_text(unpacked(value, "VARCHAR"), target)
     if given == "JSON" and wanted in INTEGERS:
         return unpacked(value, target)
-    if given in ("UNKNOWN", "VARCHAR"):
-        return _from_text(value, target)
     if given == "DOUBLE" and wanted == "DECIMAL" and (scale := scale_of(target)) is not None:
         units = filled(ROUNDED, given, filled(f"{{0}} * 1e{scale}::float8", given, value))
         return _plain(filled(f"{{0}}::bigint * 1e-{scale}", wanted, units), target)
@@ -386,14 +408,15 @@ def cast(value: Value, target: str) -> Value:
         return _plain(_plain(value, "INTEGER"), target)
     if given in NUMBERS and wanted == "BOOLEAN":
         return filled("{0} <> 0", target, value)
-    if value.type == "NULL[]" and wanted == "LIST":
-        return _through_text(value, target)
+    return None
+
+
+def _converts_alike(value: Value, target: str) -> bool:
+    """Tell whether dsdb's own CAST does what DuckDB's does."""
+    given, wanted = value.kind, kind_of(target)
     is_number = given in NUMBERS and wanted in NUMBERS and (given, wanted) != ("FLOAT", "DECIMAL")
-    if is_number or (given in MOMENTS and wanted in MOMENTS) or (given, wanted) == ("TIMESTAMP", "TIME") or is_implicit(value.type, target):
-        return _plain(value, target)
-    if given == wanted == "LIST":
-        return mapped(value, cast(item_of(value), target[:-2]))
-    raise refusal(f"a cast from {value.type} to {target}")
+    is_time = (given in MOMENTS and wanted in MOMENTS) or (given, wanted) == ("TIMESTAMP", "TIME")
+    return is_number or is_time or is_implicit(value.type, target)
 
 
 def _nested_cast(value: Value, target: str) -> Value:
