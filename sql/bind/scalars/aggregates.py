@@ -91,33 +91,12 @@ def is_windowed(node: exp.Expr) -> bool:
 
 def bind_aggregate_call(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     """Bind the call of a built-in aggregate or window function, without its FILTER and OVER."""
-    position, context = position_of(node), binder.context
-    windowed = is_windowed(node)
-    if name == "grouping" and isinstance(node.parent, exp.Window | exp.Filter):
-        raise SqlSyntaxError("GROUPING takes neither FILTER nor OVER", position=position)
-    if is_window_name(name) and not is_aggregate_name(name) and not windowed:
-        raise WrongObjectTypeError(f"window function {name} requires an OVER clause", position=position)
-    if not windowed and not context.allow_aggregates:
-        raise GroupingError(f"aggregate functions are not allowed in {context.clause}", position=position)
-    inner = binder.within(f"the arguments of {name}", allow_aggregates=windowed and context.allow_aggregates)
-    order: exp.Expr | None = node.args.get("order")
-    distinct = False
-    if arguments and isinstance(arguments[-1], exp.Order):
-        order = arguments[-1]
-        arguments[-1] = order.this
-    if arguments and isinstance(arguments[0], exp.Distinct):
-        distinct = True
-        arguments = [*arguments[0].expressions, *arguments[1:]]
-    if len(arguments) == 1 and isinstance(arguments[0], exp.Star):
-        if name != "count" or distinct:
-            raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
+    position, windowed = position_of(node), is_windowed(node)
+    _check_place(node, name, binder, has_over=windowed)
+    inner = binder.within(f"the arguments of {name}", allow_aggregates=windowed and binder.context.allow_aggregates)
+    arguments, order, distinct = _without_modifiers(node, arguments)
+    if _counts_rows(node, name, arguments, inner, is_distinct=distinct):
         arguments = []
-    elif name == "count" and not distinct and len(arguments) == 1 and (row := row_of(arguments[0])) is not None:
-        for part in row:
-            inner.bind(part)
-        arguments = []  # a row is never NULL, whatever is in it
-    elif not arguments and name == "count":
-        raise WrongObjectTypeError("count(*) must be used to call a parameterless aggregate function", position=position)
     if distinct and name in JSON_AGGREGATES:
         return distinct_aggregate(name, arguments, order, aggregate_pieces(name, arguments, inner), inner)
     if distinct and name in GATHERING_AGGREGATES:
@@ -125,27 +104,80 @@ def bind_aggregate_call(node: exp.Expr, name: str, arguments: list[exp.Expr], bi
     with largest_common_scale() if name in ("sum", "avg") and not binder.context.has_wide_numerics else nullcontext():
         name, bound = _aggregated_values(node, name, arguments, inner)
     if name in ("sum", "avg"):
-        # Such a scale leaves too few digits before the point.
-        bound = [coerce_exactly(each, NUMERIC) if (each.type.scale or 0) > SCALE_MAX else each for each in bound]
-    within = node.parent
-    if isinstance(within, exp.WithinGroup):
-        if name not in ORDERED_SETS:
-            raise UndefinedFunctionError(f"{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", position=position)
-        ordered = [_bind_ordered(item, inner) for item in within.expression.expressions]
-        if len(ordered) != 1:
-            raise FeatureNotSupportedError(f"{name} takes one expression in WITHIN GROUP", position=position)
-        # The overload depends on the type of the ordered expression too, as in Postgres.
-        form = OF_ARRAYS.get(name, name) if bound and bound[0].type.is_array else name
-        call = as_aggregate(make_call(form, [*bound, ordered[0].value], position))
-        call = call.with_arguments(call.operands[:-1]).with_order([ordered[0].of(call.operands[-1])])
+        bound = list(map(_summable, bound))
+    if isinstance(node.parent, exp.WithinGroup):
+        call = _ordered_set_call(name, bound, node.parent, inner, position)
     else:
-        is_exact = name in SPREADS and not distinct and len(bound) == 1 and is_exact_spread(bound[0].type)
-        call = as_aggregate(make_call(f"EXACT_{name.upper()}" if is_exact else name, bound, position))
-        if name in ORDERED_SETS:
-            raise WrongObjectTypeError(f"WITHIN GROUP is required for ordered-set aggregate {name}", position=position)
+        call = _plain_call(name, bound, position, is_distinct=distinct)
         if order is not None:
             call = call.with_order([_bind_ordered(item, inner) for item in order.expressions])
     return _distinct(call, windowed, position) if distinct else call
+
+
+def _check_place(node: exp.Expr, name: str, binder: Binder, *, has_over: bool) -> None:
+    """Check that a call has the clauses that its function needs, and that its own clause allows it."""
+    if name == "grouping" and isinstance(node.parent, exp.Window | exp.Filter):
+        raise SqlSyntaxError("GROUPING takes neither FILTER nor OVER", position=position_of(node))
+    if has_over:
+        return
+    if is_window_name(name) and not is_aggregate_name(name):
+        raise WrongObjectTypeError(f"window function {name} requires an OVER clause", position=position_of(node))
+    if not binder.context.allow_aggregates:
+        raise GroupingError(f"aggregate functions are not allowed in {binder.context.clause}", position=position_of(node))
+
+
+def _without_modifiers(node: exp.Expr, arguments: list[exp.Expr]) -> tuple[list[exp.Expr], exp.Expr | None, bool]:
+    """Return the bare arguments of a call, its ORDER BY, and whether it has DISTINCT."""
+    order: exp.Expr | None = node.args.get("order")
+    if arguments and isinstance(arguments[-1], exp.Order):
+        order = arguments[-1]
+        arguments[-1] = order.this
+    if arguments and isinstance(arguments[0], exp.Distinct):
+        return [*arguments[0].expressions, *arguments[1:]], order, True
+    return arguments, order, False
+
+
+def _counts_rows(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder, *, is_distinct: bool) -> bool:
+    """Tell whether a call is count(*) or means the same.  Raises SqlErrors for a misplaced or missing `*`."""
+    is_plain_count = name == "count" and not is_distinct
+    if len(arguments) == 1 and isinstance(arguments[0], exp.Star):
+        if not is_plain_count:
+            raise SqlSyntaxError(f"{name}(*) is not a call", position=position_of(node))
+        return True
+    if is_plain_count and len(arguments) == 1 and (row := row_of(arguments[0])) is not None:
+        for part in row:
+            binder.bind(part)
+        return True  # a row is never NULL, whatever is in it
+    if not arguments and name == "count":
+        raise WrongObjectTypeError("count(*) must be used to call a parameterless aggregate function", position=position_of(node))
+    return False
+
+
+def _summable(value: Scalar) -> Scalar:
+    """Drop a scale that would leave a sum too few digits before the point."""
+    return coerce_exactly(value, NUMERIC) if (value.type.scale or 0) > SCALE_MAX else value
+
+
+def _ordered_set_call(name: str, bound: list[Scalar], within: exp.WithinGroup, binder: Binder, position: int | None) -> AggregateCall:
+    """Make the call of an aggregate with WITHIN GROUP."""
+    if name not in ORDERED_SETS:
+        raise UndefinedFunctionError(f"{name} is not an ordered-set aggregate, so it cannot have WITHIN GROUP", position=position)
+    ordered = [_bind_ordered(item, binder) for item in within.expression.expressions]
+    if len(ordered) != 1:
+        raise FeatureNotSupportedError(f"{name} takes one expression in WITHIN GROUP", position=position)
+    # The overload depends on the type of the ordered expression too, as in Postgres.
+    form = OF_ARRAYS.get(name, name) if bound and bound[0].type.is_array else name
+    call = as_aggregate(make_call(form, [*bound, ordered[0].value], position))
+    return call.with_arguments(call.operands[:-1]).with_order([ordered[0].of(call.operands[-1])])
+
+
+def _plain_call(name: str, bound: list[Scalar], position: int | None, *, is_distinct: bool) -> AggregateCall:
+    """Make the call of an aggregate without WITHIN GROUP."""
+    is_exact = name in SPREADS and not is_distinct and len(bound) == 1 and is_exact_spread(bound[0].type)
+    call = as_aggregate(make_call(f"EXACT_{name.upper()}" if is_exact else name, bound, position))
+    if name in ORDERED_SETS:
+        raise WrongObjectTypeError(f"WITHIN GROUP is required for ordered-set aggregate {name}", position=position)
+    return call
 
 
 def bind_user_aggregate(node: exp.Expr, resolved: ResolvedCall, binder: Binder) -> Scalar:

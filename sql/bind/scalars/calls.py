@@ -126,12 +126,14 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
             raise SqlSyntaxError(f"DISTINCT and ORDER BY are for aggregates; {name} is not one", position=position)
         if isinstance(argument, exp.Star):
             raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
-    bound = [binder.bind(argument) for argument in arguments]
-    if (
-        len(bound) == 1
-        and (name not in BY_NAME or name in GEOMETRIC_FUNCTIONS)
-        and (place := place_of_field(bound[0].type, name, position)) is not None
-    ):
+    return _scalar_call(node, [binder.bind(argument) for argument in arguments], binder, position)
+
+
+def _scalar_call(node: exp.Expr, bound: list[Scalar], binder: Binder, position: int | None) -> Scalar:
+    """Make the node for `name(arguments)`, which selects a field of a row, calls a built-in function, or casts to a type."""
+    name = node.name
+    may_be_field = len(bound) == 1 and (name not in BY_NAME or name in GEOMETRIC_FUNCTIONS)
+    if may_be_field and (place := place_of_field(bound[0].type, name, position)) is not None:
         return field_of(bound[0], place)
     if name in ("round", "trunc") and len(bound) == 2 and bound[0].type == DOUBLE:
         # The variance of exact numbers is a DECIMAL in PostgreSQL, and programs round it.

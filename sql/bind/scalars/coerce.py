@@ -191,20 +191,23 @@ def _coerce(node: Scalar, target: SqlType, context: CastContext) -> Scalar:
         return _coerce_fields(node, target, context)
     if _is_binary_coercible(source, target):
         return node.with_type(target, nullable=node.is_nullable) if isinstance(node, Constant) or is_literal(node) else node
+    _check_cast(node, target, context)
+    return _cast_in_formats(node, target, context is CastContext.EXPLICIT)
+
+
+def _check_cast(node: Scalar, target: SqlType, context: CastContext) -> None:
+    """Check that a context allows the cast of a node.  Raises CannotCoerceError, DatatypeMismatchError."""
+    source = node.type
     needed = cast_context(source, target) if target.element is None or not is_text_list(node) else CastContext.IMPLICIT
     if (target.element or target).name in OBJECT_NAMES and (source.element or source).is_text and source.is_array == target.is_array:
         # PostgreSQL assigns a text only to REGCLASS.  Clients get all these types as text, so they must be able to store that.
         needed = min(needed or CastContext.ASSIGNMENT, CastContext.ASSIGNMENT)
-    if needed is None or needed > context:
-        place = node.position
-        if context is CastContext.EXPLICIT:
-            raise CannotCoerceError(f"cannot cast type {source} to {target}", position=place)
-        raise DatatypeMismatchError(
-            f"expression is of type {source}, but {target} is needed",
-            hint=f"write CAST(... AS {target})" if needed else None,
-            position=place,
-        )
-    return _cast_in_formats(node, target, context is CastContext.EXPLICIT)
+    if needed is not None and needed <= context:
+        return
+    if context is CastContext.EXPLICIT:
+        raise CannotCoerceError(f"cannot cast type {source} to {target}", position=node.position)
+    hint = f"write CAST(... AS {target})" if needed else None
+    raise DatatypeMismatchError(f"expression is of type {source}, but {target} is needed", hint=hint, position=node.position)
 
 
 def _coerce_fields(node: Scalar, target: SqlType, context: CastContext) -> Scalar:
@@ -494,6 +497,17 @@ def _common_pair(left: SqlType, right: SqlType, what: str) -> SqlType:
         return array_of(_common_pair(left.element, right.element, what))
     if left.is_row and right.is_row and (row := common_row_type(left, right, partial(_common_pair, what=what))) is not None:
         return row
+    if (widened := _common_in_family(left, right)) is not None:
+        return widened
+    if cast_context(right, left) is CastContext.IMPLICIT:
+        return _without_largest_length(left)
+    if cast_context(left, right) is CastContext.IMPLICIT:
+        return _without_largest_length(right)
+    raise DatatypeMismatchError(f"{what} types {left} and {right} cannot be matched")
+
+
+def _common_in_family(left: SqlType, right: SqlType) -> SqlType | None:
+    """Return the type that holds two of one family with lengths or precisions: times, vectors, decimals, texts or bits; else None."""
     if left.name is right.name and (left.name in CLOCK_TYPES or vector_type(left)):
         return SqlType(left.name)
     exact = left.is_numeric and right.is_numeric and not (left.is_float or right.is_float)
@@ -503,11 +517,7 @@ def _common_pair(left: SqlType, right: SqlType, what: str) -> SqlType:
         return left.plain if left.name is right.name and left.name in (TypeName.VARCHAR, TypeName.CHAR) else TEXT
     if left.is_bits and right.is_bits:
         return BIT if left.name is right.name is TypeName.BIT else VARBIT
-    if cast_context(right, left) is CastContext.IMPLICIT:
-        return _without_largest_length(left)
-    if cast_context(left, right) is CastContext.IMPLICIT:
-        return _without_largest_length(right)
-    raise DatatypeMismatchError(f"{what} types {left} and {right} cannot be matched")
+    return None
 
 
 def _common_decimal(left: SqlType, right: SqlType) -> SqlType:

@@ -419,23 +419,27 @@ def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scala
         operand, *items = [compared_version(coerce(each, operand.type) if is_unknown(each) else each) for each in (operand, *items)]
     if not any(item.type.name is TypeName.CHAR for item in items):
         operand = without_relabelling(operand)
-    operand = unordered(operand)
-    # Most long lists are of integers, which need no conversion.
-    are_integers = len(items) > 1 and operand.type.is_integer and all(type(each) is Constant and each.type.is_integer for each in items)
-    pairs = [(operand, item) if are_integers else comparable(operand, item, position) for item in items]
-    if len(pairs) == 1:
-        operand, items = pairs[0][0], [pairs[0][1]]
-    elif any(left is not operand for left, _ in pairs):
-        nodes, common = unify([operand, *map(with_inferred_type, items)], "IN")
-        if _needs_double(operand.type, common):
-            nodes = [coerce(node, DOUBLE) for node in (operand, *nodes[1:])]
-        operand, items = nodes[0], nodes[1:]
-    else:
-        items = [item for _, item in pairs]
+    operand, items = _comparable_with_all(unordered(operand), items, position)
     if not operand.type.definition.has_equality and items:
         return connected(Or, [compare(Comparator.EQ, operand, item, position) for item in items])
     require_equality(operand)
     return in_list(operand, items)
+
+
+def _comparable_with_all(operand: Scalar, items: list[Scalar], position: int | None) -> tuple[Scalar, list[Scalar]]:
+    """Convert the operand and the items of IN, so that one form of the operand can be compared with each item."""
+    # Most long lists are of integers, which need no conversion.
+    if len(items) > 1 and operand.type.is_integer and all(type(each) is Constant and each.type.is_integer for each in items):
+        return operand, items
+    pairs = [comparable(operand, item, position) for item in items]
+    if len(pairs) == 1:
+        return pairs[0][0], [pairs[0][1]]
+    if all(left is operand for left, _ in pairs):
+        return operand, [item for _, item in pairs]
+    nodes, common = unify([operand, *map(with_inferred_type, items)], "IN")
+    if _needs_double(operand.type, common):
+        nodes = [coerce(node, DOUBLE) for node in (operand, *nodes[1:])]
+    return nodes[0], nodes[1:]
 
 
 @rule(exp.Between)

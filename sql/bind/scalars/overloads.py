@@ -145,18 +145,8 @@ def fit_arguments(overload: Overload, arguments: Sequence[Scalar]) -> tuple[list
 def _fit_items(overload: Overload, arguments: list[Scalar]) -> tuple[list[Scalar], SqlType]:
     """Convert arrays, and the values that go with them, to the type that their items have in common."""
     codes = [overload.argument(index) for index in range(len(arguments))]
-    items = [node.type.element if code == "anyarray" and node.type.element else node.type for node, code in zip(arguments, codes)]
-    given = [
-        item
-        for item, node, code in zip(items, arguments, codes)
-        if item is not None and code in ("any", "anyarray") and not is_unknown(node) and not is_text_list(node)
-    ]
-    literals = [node for node, code in zip(arguments, codes) if code in ("any", "anyarray") and (is_unknown(node) or is_text_list(node))]
-    common = common_type([*given, UNKNOWN] if literals else given, overload.name.removesuffix("_OF_ARRAYS"))
-    common = without_fixed_length(common) if literals else common
-    if overload.name == "array_to_string" and (
-        common.labels is not None or common != common.shown or common.is_row or common.ranges or is_formatted(common)
-    ):
+    common = _common_item_type(overload.name.removesuffix("_OF_ARRAYS"), arguments, codes)
+    if overload.name == "array_to_string" and _is_joined_as_text(common):
         common = TEXT
     if overload.name == "array_sort" and has_json(common):
         raise FeatureNotSupportedError(f"could not identify a comparison function for type {common}")
@@ -165,6 +155,25 @@ def _fit_items(overload: Overload, arguments: list[Scalar]) -> tuple[list[Scalar
     wanted = {"any": common, "anyarray": array_of(common)}
     fitted = [coerce_exactly(node, wanted[code] if code in wanted else SqlType(TYPE_CODES[code])) for node, code in zip(arguments, codes)]
     return fitted, common
+
+
+def _common_item_type(name: str, arguments: Sequence[Scalar], codes: Sequence[str]) -> SqlType:
+    """Return the common type of the `any` arguments and of the items of the `anyarray` arguments."""
+    types: list[SqlType] = []
+    has_literals = False
+    for node, code in zip(arguments, codes):
+        if code not in ("any", "anyarray"):
+            continue
+        if is_unknown(node) or is_text_list(node):
+            has_literals = True
+        else:
+            types.append(node.type.element if code == "anyarray" and node.type.element else node.type)
+    return without_fixed_length(common_type([*types, UNKNOWN], name)) if has_literals else common_type(types, name)
+
+
+def _is_joined_as_text(item: SqlType) -> bool:
+    """Tell whether array_to_string needs a cast of its items, because their datums alone do not give their texts."""
+    return bool(item.labels is not None or item != item.shown or item.is_row or item.ranges or is_formatted(item))
 
 
 _SORTING_ITEMS = frozenset({f"{symbol}{word}" for symbol in ("<", "<=", ">", ">=") for word in ("ANY", "ALL")})
@@ -212,10 +221,7 @@ def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> S
 
     Raises: UndefinedFunctionError, FeatureNotSupportedError, DatatypeMismatchError.
     """
-    if any(node.type.is_array or node.type.is_json for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
-        arguments = adapted_parameters(arguments)
-    if any(each.meant_type for each in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
-        arguments = list(map(as_meant, arguments))
+    arguments = _with_fallback_types(name, arguments)
     overload = choose_overload(name, arguments, position)
     is_collated = has_collation(arguments)
     collation = common_collation(arguments) if is_collated else None
@@ -236,6 +242,22 @@ def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> S
     zone = zone_of_to_char() if name == "to_char" else session_zone()
     if zone is not None and (zoned := call_in_zone(overload.key, fitted, zone, lambda name, nodes: make_call(name, nodes, position))):
         return zoned
+    return _call_node(overload, fitted, common, collation, position)
+
+
+def _with_fallback_types(name: str, arguments: Sequence[Scalar]) -> Sequence[Scalar]:
+    """If no overload takes some arguments, give them the other types that they may stand for."""
+    if any(node.type.is_array or node.type.is_json for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
+        arguments = adapted_parameters(arguments)
+    if any(each.meant_type for each in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
+        arguments = list(map(as_meant, arguments))
+    return arguments
+
+
+def _call_node(
+    overload: Overload, fitted: list[Scalar], common: SqlType | None, collation: Collation | None, position: int | None
+) -> Scalar:
+    """Make the node for converted arguments.  An overload that reads the catalogue or a setting gets a further argument."""
     if overload.reads_catalog:
         fitted.append(session_number())
     if overload.setting is not None:

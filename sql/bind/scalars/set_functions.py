@@ -141,28 +141,44 @@ def ordinality() -> Scalar:
 
 
 def _series(name: str, arguments: list[Scalar], position: int | None) -> Columns:
+    series = _series_of_numbers(arguments) if len(arguments) in (2, 3) else None
+    if series is None:
+        series = _series_of_times(arguments)
+    if series is None:
+        raise no_such_function(name, arguments, position)
+    return [("", series)]
+
+
+def _series_of_numbers(arguments: list[Scalar]) -> Scalar | None:
+    """Bind generate_series for exact numbers; None for other types."""
     types = list(map(type_of, arguments))
-    if len(arguments) in (2, 3) and all(type_.is_integer or type_.name is TypeName.UNKNOWN for type_ in types):
-        return [("", _integers(arguments, BIGINT if BIGINT in types else INT))]
-    if len(arguments) in (2, 3) and all(type_.is_integer or (type_.name is TypeName.DECIMAL and type_.scale == 0) for type_ in types):
-        return [("", cast(_integers(arguments, BIGINT), decimal_of(19, 0), explicit=False))]
-    if len(arguments) in (2, 3) and all(type_.is_unknown or (type_.is_numeric and not type_.is_float) for type_ in types):
+    if all(type_.is_integer or type_.name is TypeName.UNKNOWN for type_ in types):
+        return _integers(arguments, BIGINT if BIGINT in types else INT)
+    if all(type_.is_integer or (type_.name is TypeName.DECIMAL and type_.scale == 0) for type_ in types):
+        return cast(_integers(arguments, BIGINT), decimal_of(19, 0), explicit=False)
+    if all(type_.is_unknown or (type_.is_numeric and not type_.is_float) for type_ in types):
         bounds = [coerce_exactly(argument, NUMERIC) for argument in [*arguments, constant(1, INT)][:3]]
-        return [("", _set_call(SERIES, bounds, NUMERIC))]
+        return _set_call(SERIES, bounds, NUMERIC)
+    return None
+
+
+def _series_of_times(arguments: list[Scalar]) -> Scalar | None:
+    """Bind generate_series for dates or timestamps, a step, and perhaps a time zone; None for other arguments."""
+    types = list(map(type_of, arguments))
     names = {type_.name for type_ in types[:2]}
     has_zone = len(arguments) == 4 and (types[3].is_text or types[3].is_unknown)
     if len(arguments) != 3 + has_zone or not names <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.UNKNOWN}:
-        raise no_such_function(name, arguments, position)
+        return None
     if has_zone:
-        return [("", _series_in_zone(arguments))]
+        return _series_in_zone(arguments)
     # Dates become TIMESTAMPTZ, PostgreSQL's preferred type of times.
     element = TIMESTAMP if TypeName.TIMESTAMP in names and TypeName.TIMESTAMPTZ not in names else TIMESTAMPTZ
     start, stop, step = map(coerce, arguments, (element, element, INTERVAL))
     zone, span = session_zone(), constant_of(step) if is_constant(step) else (1, 1, 1)
     # Only months and days have other lengths in the session's zone.
     if element == TIMESTAMP or zone is None or not isinstance(span, tuple) or not any(span[:2]):
-        return [("", _set_call(SERIES, [start, stop, step], element))]
-    return [("", _series_in_zone([start, stop, step, constant(f":{zone.name}", TEXT)]))]
+        return _set_call(SERIES, [start, stop, step], element)
+    return _series_in_zone([start, stop, step, constant(f":{zone.name}", TEXT)])
 
 
 def _series_in_zone(arguments: Sequence[Scalar]) -> Scalar:

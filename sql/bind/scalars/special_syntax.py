@@ -110,13 +110,19 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
         return operand
     if target.precision is not None and isinstance(operand, Constant) and str(operand.value).lower() == "nan":
         target = with_nan(target)
+    operand = _with_cast_function(operand, target, node, binder)
+    if target == REGCONFIG:
+        refuse_own_configuration(operand, binder)
+    return cast_to(with_clock(operand, target, binder), target).exposing(target)
+
+
+def _with_cast_function(operand: Scalar, target: SqlType, node: exp.Expr, binder: Binder) -> Scalar:
+    """Apply the function that some casts begin with: between BYTEA and integers, and from a JSON null."""
     if (function := _CAST_CALLS.get((operand.type.name, target.name))) is not None:
         operand = make_call(function, [operand], position_of(node))
     if binder.context.postgres.casts_json_null and operand.type == JSONB and (target.is_numeric or target.base == BOOL):
         operand = make_call("UNLESS_JSON_NULL", [operand], position_of(node))
-    if target == REGCONFIG:
-        refuse_own_configuration(operand, binder)
-    return cast_to(with_clock(operand, target, binder), target).exposing(target)
+    return operand
 
 
 def _cast_operand(node: exp.Expr, target: SqlType, binder: Binder, is_stored: bool) -> Scalar:
@@ -156,31 +162,41 @@ def _cast_without_truncation(text: Scalar, target: SqlType) -> Scalar:
 
 def cast_to(operand: Scalar, target: SqlType) -> Scalar:
     """Convert a bound node as CAST does."""
-    source = operand.type
-    is_open_parameter = is_unknown(operand) and isinstance(operand, Parameter) and not is_literal(operand)
+    source, is_untyped = operand.type, is_unknown(operand)
+    is_open_parameter = is_untyped and isinstance(operand, Parameter) and not is_literal(operand)
     if target.base != target:
         is_read_by_domain = is_open_parameter or (target.domain is None and (source.is_text or source.is_unknown))
         return to_domain(operand, target, _cast_without_truncation if is_read_by_domain else cast_to)
     if is_open_parameter:
-        item = target.element or target
-        if item.length is None or not (item.is_text or item.is_bits):
-            return coerce(operand, target, CastContext.EXPLICIT)
-        whole = TEXT if item.is_text else item.plain
-        return cast(coerce(operand, array_of(whole) if target.is_array else whole), target, explicit=True)
-    is_string = is_unknown(operand) and (is_literal(operand) or (is_constant(operand) and constant_of(operand) is not None))
-    if is_string and target.is_text:
-        operand = coerce(operand, TEXT)
-        return cast(operand, target, explicit=True) if target != TEXT else operand
-    if is_string and target.is_bits:
-        operand = coerce(operand, VARBIT)
-        source = VARBIT
-    if is_unknown(operand) and target.element is not None and target.element.length is not None:
-        return cast(coerce(operand, array_of(TEXT)), target, explicit=True)
+        return _cast_open_parameter(operand, target)
+    if is_untyped:
+        return _cast_untyped(operand, target)
     if target == NUMERIC and source.is_float:
         return cast(operand, NUMERIC, explicit=True)
     is_alike = (source.is_text and target.is_text) or (source.is_bits and target.is_bits)
-    if is_alike and not is_unknown(operand) and source != target:
+    if is_alike and source != target:
         return cast(operand, target, explicit=True)
+    return coerce(operand, target, CastContext.EXPLICIT)
+
+
+def _cast_open_parameter(operand: Scalar, target: SqlType) -> Scalar:
+    """Cast a parameter that has no type yet.  It gets a type without a length, so that the cast cuts a value that is too long."""
+    item = target.element or target
+    if item.length is None or not (item.is_text or item.is_bits):
+        return coerce(operand, target, CastContext.EXPLICIT)
+    whole = TEXT if item.is_text else item.plain
+    return cast(coerce(operand, array_of(whole) if target.is_array else whole), target, explicit=True)
+
+
+def _cast_untyped(operand: Scalar, target: SqlType) -> Scalar:
+    """Cast a quoted literal or NULL.  It is first read without a length, so that the cast cuts a value that is too long."""
+    is_string = is_literal(operand) or (is_constant(operand) and constant_of(operand) is not None)
+    if is_string and (target.is_text or target.is_bits):
+        whole = TEXT if target.is_text else VARBIT
+        operand = coerce(operand, whole)
+        return cast(operand, target, explicit=True) if target != whole else operand
+    if target.element is not None and target.element.length is not None:
+        return cast(coerce(operand, array_of(TEXT)), target, explicit=True)
     return coerce(operand, target, CastContext.EXPLICIT)
 
 

@@ -105,10 +105,7 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
     if binder.context.parameter_count:
         node = _without_void_parameters(node, binder)
     routines, parts = routines_for(node, binder.context), dotted_name(node)
-    is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA
-    is_plain |= parts[-2:-1] == (INFORMATION_SCHEMA,) and parts[-1].startswith("_pg_")
-    # A user's function of such a name hides the one of the extension.
-    is_plain |= parts[-1] in CITEXT_FUNCTIONS and not routines
+    is_plain = _may_name_built_in(parts, routines)
     has_names = node.name in ARGUMENT_NAMES or any(isinstance(each, exp.Kwarg) for each in node.expressions)
     if is_plain and not routines and not has_names:
         return list(node.expressions)
@@ -122,8 +119,22 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
         return list(node.expressions) if modified is not None or is_aggregate_name(parts[-1]) else found
     if modified is None or found.call.routine.aggregate is not None:
         return found
-    words = f"{parts[-1]}(*)" if isinstance(modified, exp.Star) else "ORDER BY" if isinstance(modified, exp.Order) else "DISTINCT"
-    raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=position_of(node))
+    raise _no_aggregate_error(parts[-1], modified, position_of(node))
+
+
+def _may_name_built_in(parts: Sequence[str], routines: Sequence[RoutineDescriptor]) -> bool:
+    """Tell whether the schema of a call, if it has one, may have a built-in function of its name."""
+    if len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA:
+        return True
+    if parts[-2] == INFORMATION_SCHEMA and parts[-1].startswith("_pg_"):
+        return True
+    # A user's function of such a name hides the one of the extension.
+    return parts[-1] in CITEXT_FUNCTIONS and not routines
+
+
+def _no_aggregate_error(name: str, modifier: exp.Expr, position: int | None) -> SqlError:
+    words = f"{name}(*)" if isinstance(modifier, exp.Star) else "ORDER BY" if isinstance(modifier, exp.Order) else "DISTINCT"
+    return WrongObjectTypeError(f"{words} specified, but {name} is not an aggregate function", position=position)
 
 
 def _is_void(argument: exp.Expr, binder: Binder) -> bool:
@@ -162,20 +173,29 @@ def _resolve(
             raise
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     if chosen.routine is None:
-        # Binding an argument with calls again would double the work at each level.
-        kept = [as_parsed(value) if find(node, exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
-        if (arguments := by_position(written._replace(arguments=tuple(kept)))) is None:
+        if (arguments := _arguments_of_built_in(written, bound)) is None:
             raise no_such_routine(written, given, kind)
         return arguments
     if chosen.routine.is_procedure is not is_procedure:
-        hint = "To call a function, use SELECT." if is_procedure else "To call a procedure, use CALL."
-        message = f"{call_text(written, given)} is {'not ' if is_procedure else ''}a procedure"
-        raise WrongObjectTypeError(message, hint=hint, position=written.position)
+        raise _wrong_kind_error(written, given, wants_procedure=is_procedure)
     _note_call(written, chosen.routine, binder.context)
     for at, wanted in enumerate(chosen.types):
         if wanted.fields is not None:
             bound[at] = as_parent_row(bound[at], wanted, names)
     return _fitted(chosen.routine, chosen, bound, binder)
+
+
+def _arguments_of_built_in(written: ParsedCall, bound: Sequence[Scalar]) -> list[exp.Expr] | None:
+    """Return the parsed arguments by position, for the binder of built-in functions; None if their names do not fit."""
+    # Binding an argument with calls again would double the work at each level.
+    kept = [as_parsed(value) if find(node, exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
+    return by_position(written._replace(arguments=tuple(kept)))
+
+
+def _wrong_kind_error(written: ParsedCall, given: Sequence[SqlType], *, wants_procedure: bool) -> SqlError:
+    hint = "To call a function, use SELECT." if wants_procedure else "To call a procedure, use CALL."
+    message = f"{call_text(written, given)} is {'not ' if wants_procedure else ''}a procedure"
+    return WrongObjectTypeError(message, hint=hint, position=written.position)
 
 
 def _note_call(written: ParsedCall, routine: RoutineDescriptor, context: BindContext) -> None:

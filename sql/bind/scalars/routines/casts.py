@@ -164,16 +164,21 @@ def bind_with_casts(node: exp.Expr, rule: Rule, error: SqlError, binder: Binder)
     tried({})  # finds the operands
     for choices in _choices(operands, casts):
         found = [(choice, bound) for choice in choices if (bound := tried(choice)) is not None]
-        # As in PostgreSQL, text is preferred.
-        found = [pair for pair in found if all((each.target.element or each.target) == TEXT for each in pair[0].values())] or found
-        if len(found) > 1:
-            message = "the implicit casts of the database give this expression several meanings"
-            raise AmbiguousFunctionError(message, hint="You might need to add explicit type casts.", position=error.position)
-        for choice, bound in found:
+        if found:
+            choice, bound = _preferred_binding(found, error.position)
             for key, cast in choice.items():
                 _note(CastUse(cast), operands[key][0])
             return bound
     return _bind_for_items(node, casts, _TrialBinder(binder, operands, {}), binder)
+
+
+def _preferred_binding(found: list[tuple[_Choice, Scalar]], position: int | None) -> tuple[_Choice, Scalar]:
+    """Choose among the casts with which a node can be bound.  As in PostgreSQL, text is preferred.  Raises AmbiguousFunctionError."""
+    found = [pair for pair in found if all((each.target.element or each.target) == TEXT for each in pair[0].values())] or found
+    if len(found) > 1:
+        message = "the implicit casts of the database give this expression several meanings"
+        raise AmbiguousFunctionError(message, hint="You might need to add explicit type casts.", position=position)
+    return found[0]
 
 
 def _bind_for_items(node: exp.Expr, casts: Sequence[CastDescriptor], known: Binder, binder: Binder) -> Scalar | None:

@@ -117,9 +117,14 @@ def actual_types(declared: Sequence[SqlType], given: Sequence[SqlType]) -> Actua
     except DatatypeMismatchError:
         return None
     choice = ActualTypes(simple[0] if simple else None, common, ranges.get(True), ranges.get(False))
-    if choice.compatible_ranges is not None and choice.compatible_ranges.subtype != common:
-        return None
-    if len(set(map(identity, simple))) > 1 or (TypeName.ANYENUM in names and (choice.simple is None or choice.simple.labels is None)):
-        return None
+    return choice if len(set(map(identity, simple))) <= 1 and _meets_restrictions(choice, names) else None
+
+
+def _meets_restrictions(choice: ActualTypes, declared: set[TypeName]) -> bool:
+    """Tell whether the actual types are what the declared ones demand: the subtype of a range, an enum, or no array."""
+    if choice.compatible_ranges is not None and choice.compatible_ranges.subtype != choice.compatible:
+        return False
+    if TypeName.ANYENUM in declared and (choice.simple is None or choice.simple.labels is None):
+        return False
     of_single = ((TypeName.ANYNONARRAY, choice.simple), (TypeName.ANYCOMPATIBLENONARRAY, choice.compatible))
-    return None if any(name in names and found is not None and found.is_array for name, found in of_single) else choice
+    return not any(name in declared and found is not None and found.is_array for name, found in of_single)

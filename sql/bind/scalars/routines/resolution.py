@@ -97,13 +97,8 @@ def choose_candidate(
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
     # Released versions lacked these built-in functions, so a user's function of the name wins.
     if has_built_in and not (call.parts[-1] in YIELDING_FUNCTIONS and any(accepts(each.types, given) for each in found)):
-        rank = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1
-        rank = len(names.path) if call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,)) else rank
-        found += [Candidate(None, types, rank=rank) for types in _built_in_signatures(call)]
-    fitting = [each for each in _visible(found) if accepts(each.types, given)]
-    for each in () if fitting else _visible(found):
-        as_parents = [wanted if is_child_row(own, wanted, names) else own for own, wanted in zip(given, each.types)]
-        fitting += [each] if accepts(each.types, as_parents) else []
+        found += _built_in_functions(call, names)
+    fitting = _fitting(_visible(found), given, names)
     best = _best(fitting, given) if len(fitting) > 1 else fitting
     if len(best) == 1 or (has_built_in and all(each.routine is None for each in best or fitting)):
         # The binder of built-in functions makes its own choice, and has its own errors.
@@ -114,6 +109,23 @@ def choose_candidate(
     raise no_such_routine(call, given, kind)
 
 
+def _built_in_functions(call: ParsedCall, names: Names) -> list[Candidate]:
+    """Return the built-in candidates for a call.  Those outside pg_catalog come after the whole search path."""
+    is_outside = call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,))
+    rank = len(names.path) if is_outside else _rank_of_catalog(names)
+    return [Candidate(None, types, rank=rank) for types in _built_in_signatures(call)]
+
+
+def _fitting(candidates: Sequence[Candidate], given: Sequence[SqlType], names: Names) -> list[Candidate]:
+    """Keep the candidates that accept some types.  If none does, the row of a child table may stand for that of its parent."""
+
+    def as_parents(candidate: Candidate) -> list[SqlType]:
+        return [wanted if is_child_row(own, wanted, names) else own for own, wanted in zip(given, candidate.types)]
+
+    fitting = [each for each in candidates if accepts(each.types, given)]
+    return fitting or [each for each in candidates if accepts(each.types, as_parents(each))]
+
+
 def choose_operator(
     parts: Sequence[str], given: Sequence[SqlType], operators: Sequence[OperatorDescriptor], names: Names
 ) -> OperatorDescriptor | None:
@@ -121,21 +133,34 @@ def choose_operator(
     found = [Candidate(None, each.operands, rank=_rank(each, names), operator=each) for each in operators if accepts(each.operands, given)]
     if not found:
         return None
-    rank, has_extension = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1, any(map(_is_of_extension, given))
-    for types, of_extension in built_in_operands(parts[-1]) if len(parts) == 1 else ():
-        # Every database has the extensions, so they must not take operands from a user who has not installed them.
-        if len(types) == len(given) and (has_extension or not of_extension) and accepts(types, given):
-            found.append(Candidate(None, types, rank=len(names.path) if of_extension else rank))
-    found, known = _visible(found), [type_ for type_ in given if type_ != UNKNOWN]
-    # A literal is first taken for a value of the other operand's type.  Only an exact match tells a domain from its base.
-    assumed = [known[0] if type_ == UNKNOWN else type_ for type_ in given] if known else given
-    bases = [type_.base for type_ in given]
-    exact = [each for types in (assumed, [type_.base for type_ in assumed]) for each in found if _key(each.types) == _key(types)]
-    best = exact[:1] or (_best(found, bases) if len(found) > 1 else found)
+    if len(parts) == 1:
+        found += _built_in_operators(parts[-1], given, names)
+    found = _visible(found)
+    best = _exact_operators(found, given)[:1]
+    if not best:
+        best = _best(found, [type_.base for type_ in given]) if len(found) > 1 else found
     if len(best) == 1 or (best and all(each.operator is None for each in best)):
         return best[0].operator
     hint = "Could not choose a best candidate operator. You might need to add explicit type casts."
     raise AmbiguousFunctionError(f"operator is not unique: {operation_text('.'.join(parts), given)}", hint=hint)
+
+
+def _built_in_operators(symbol: str, given: Sequence[SqlType], names: Names) -> Iterator[Candidate]:
+    """Yield the built-in operators that accept some operands."""
+    rank, has_extension = _rank_of_catalog(names), any(map(_is_of_extension, given))
+    for types, of_extension in built_in_operands(symbol):
+        # Every database has the extensions, so they must not take operands from a user who has not installed them.
+        if len(types) == len(given) and (has_extension or not of_extension) and accepts(types, given):
+            yield Candidate(None, types, rank=len(names.path) if of_extension else rank)
+
+
+def _exact_operators(candidates: Sequence[Candidate], given: Sequence[SqlType]) -> list[Candidate]:
+    """Return the operators for exactly some types, and then those for their base types."""
+    known = [type_ for type_ in given if type_ != UNKNOWN]
+    # A literal is first taken for a value of the other operand's type.  Only an exact match tells a domain from its base.
+    assumed = [known[0] if type_ == UNKNOWN else type_ for type_ in given] if known else given
+    bases = [type_.base for type_ in assumed]
+    return [each for types in (assumed, bases) for each in candidates if _key(each.types) == _key(types)]
 
 
 @lru_cache(256)
@@ -187,6 +212,11 @@ def call_text(call: ParsedCall, given: Sequence[SqlType]) -> str:
 def _rank(routine: RoutineDescriptor | OperatorDescriptor, names: Names) -> int:
     home = routine.schema_id or routine.database_id
     return next((at for at, name in enumerate(names.path) if names.schema_id(name) == home), 0)
+
+
+def _rank_of_catalog(names: Names) -> int:
+    """Return the place of pg_catalog in the search path.  It comes first unless the path names it."""
+    return names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1
 
 
 def _candidate(routine: RoutineDescriptor, call: ParsedCall) -> Candidate | None:
