@@ -33,7 +33,7 @@ from dsdb.sql.bind.queries.scope import (
     exposed_by_both,
     table_columns,
 )
-from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, allow_clauses
+from dsdb.sql.bind.queries.state import Clause, Cte, Environment, NamedTable, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.collations import current_locale
@@ -223,16 +223,10 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
 def _bind_table(state: QueryState, node: exp.Table, environment: Environment) -> FromItem:
     allow_clauses(node, "this", "db", "catalog", "alias", "joins", "only", "sample")
     # A parameter that stands for a table has no name.
-    name, alias = "" if isinstance(node.this, exp.Parameter) else node.name, node.args.get("alias")
+    name = "" if isinstance(node.this, exp.Parameter) else node.name
     cte = environment.ctes.get(name) if not node.args.get("db") else None
     if cte is not None:
-        allow_clauses(node, "this", "alias", "joins", "only")
-        if not cte.has_rows:
-            raise FeatureNotSupportedError(f'WITH query "{name}" does not have a RETURNING clause', position=position_of(node))
-        columns = tuple(msgspec.structs.replace(column, duckdb_name=state.duckdb_name()) for column in cte.columns)
-        tree = CteReference(cte.duckdb_name, state.query_name(), tuple([column.duckdb_name for column in columns]))
-        relation = Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), is_cte=True)
-        return FromItem(tree=tree, relations=(relation,), visible=relation.columns, filterable=())
+        return _bind_cte_reference(state, node, name, cte)
     reference = reference_of(node)
     table = state.table(node) if reference is None else _referenced(state, reference)
     if table.is_view or is_given(table) or is_virtual(table):
@@ -241,6 +235,22 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         table = large_objects.as_view(table, state.catalog, state.database_id) or table
     if table.is_view:
         return _bind_view(state, node, table, reference)
+    return _bind_base_table(state, node, table, reference)
+
+
+def _bind_cte_reference(state: QueryState, node: exp.Table, name: str, cte: Cte) -> FromItem:
+    allow_clauses(node, "this", "alias", "joins", "only")
+    if not cte.has_rows:
+        raise FeatureNotSupportedError(f'WITH query "{name}" does not have a RETURNING clause', position=position_of(node))
+    alias = node.args.get("alias")
+    columns = tuple(msgspec.structs.replace(column, duckdb_name=state.duckdb_name()) for column in cte.columns)
+    tree = CteReference(cte.duckdb_name, state.query_name(), tuple([column.duckdb_name for column in columns]))
+    relation = Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), is_cte=True)
+    return FromItem(tree=tree, relations=(relation,), visible=relation.columns, filterable=())
+
+
+def _bind_base_table(state: QueryState, node: exp.Table, table: TableDescriptor, reference: ViewReference | None) -> FromItem:
+    """Bind a table or a materialized view, with its policy, its sample and its virtual columns."""
     if not table.is_populated and not state.is_definition:
         raise ObjectNotInStateError(
             f'materialized view "{table.name}" has not been populated', hint="Use the REFRESH MATERIALIZED VIEW command."
@@ -518,9 +528,7 @@ _SIDES = ("", "LEFT", "RIGHT", "FULL")
 
 def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, environment: Environment) -> FromItem:
     allow_clauses(join, "this", "on", "side", "kind", "method", "using", "alias")
-    side, kind, method = (str(join.args.get(name) or "") for name in ("side", "kind", "method"))
-    if side not in _SIDES or kind not in ("", "INNER", "OUTER", "CROSS") or method not in ("", "NATURAL"):
-        raise FeatureNotSupportedError(f"a {' '.join(word for word in (method, side, kind) if word)} JOIN is not supported")
+    side, kind, method = _join_words(join)
     visible_to_lateral = left if side in ("", "LEFT") else NO_FROM
     right = _bind_item(state, join.this, _names(before, visible_to_lateral), environment)
     names = _using_names(join, left, right, method)
@@ -553,6 +561,14 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
         columns = tuple([msgspec.structs.replace(each, row_name=None) for each in item.visible[: len(pairs)]])
         item.relations += (Relation(alias=join.alias, columns=columns, is_join=True),)
     return item
+
+
+def _join_words(join: exp.Join) -> tuple[str, str, str]:
+    """Return the side, the kind and the method of a join, each empty if it has none.  Raises FeatureNotSupportedError."""
+    side, kind, method = (str(join.args.get(name) or "") for name in ("side", "kind", "method"))
+    if side not in _SIDES or kind not in ("", "INNER", "OUTER", "CROSS") or method not in ("", "NATURAL"):
+        raise FeatureNotSupportedError(f"a {' '.join(word for word in (method, side, kind) if word)} JOIN is not supported")
+    return side, kind, method
 
 
 def _using_pair(pair: tuple[RelationColumn, RelationColumn], merged: RelationColumn, relations: Sequence[Relation], side: str) -> UsingPair:

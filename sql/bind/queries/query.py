@@ -408,11 +408,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, duckdb_name: str, environm
     allow_clauses(query, "this", "expression", "distinct", "with_")
     _refuse_locks(query)
     start = bind_query(state, query.this, environment)
-    # The step can return more digits than the start.
-    items = [found.type.element or found.type for found in start.columns]
-    has_digits = [item.name is TypeName.DECIMAL or item.has_second_digits for item in items]
-    types = [found.type.plain if has else found.type for found, has in zip(start.columns, has_digits)]
-    start = cast_query(state, start, [with_default_order(type_, None) for type_ in types])
+    start = cast_query(state, start, [_recursive_type(found.type) for found in start.columns])
     columns = _named_columns(node, start.columns)
     names, parsed_step = [found.name for found in columns], query.expression
     if search_and_cycle_of(node):
@@ -423,31 +419,47 @@ def _bind_recursive(state: QueryState, node: exp.CTE, duckdb_name: str, environm
     step = bind_query(state, parsed_step, inside)
     if len(step.columns) != len(columns):
         raise SqlSyntaxError("each UNION query must have the same number of columns", position=position_of(query.expression))
-    for index, (ours, theirs) in enumerate(zip(columns, step.columns)):
-        if theirs.type.named_collation not in (None, collation_of_type(ours.type)):
-            raise CollationMismatchError(
-                f'recursive query "{name}" column {index + 1} has another collation in its non-recursive term than overall',
-                hint="Use the COLLATE clause to set the collation of the non-recursive term.",
-            )
-        overall = common_type([ours.type, with_default_order(theirs.type, None).with_collation(None)])
-        holds_any_text = ours.type.name is TypeName.VARCHAR and ours.type == ours.type.plain
-        if overall != ours.type and not (holds_any_text and overall.is_text):
-            raise DatatypeMismatchError(
-                f'recursive query "{name}" column {index + 1} has type {ours.type} in non-recursive term but type {theirs.type} overall',
-                hint="cast the output of the non-recursive term to the correct type",
-            )
+    for number, (ours, theirs) in enumerate(zip(columns, step.columns), start=1):
+        _check_step_type(f'recursive query "{name}" column {number}', ours.type, theirs.type)
     step = cast_query(state, step, [found.type for found in columns])
     if search_and_cycle_of(node):
         step = with_added_columns(state, node, step, names)
     is_distinct, keyed_type = bool(query.args.get("distinct")), None
     if is_distinct:
         start, step = _canonical(state, start), _canonical(state, step)
-        # The row executor compares keys, but DuckDB only datums.
-        spelled = [found.type for found in columns if not found.type.has_plain_equality]
-        keyed_type = next((each for each in spelled if canonical_value(column("v", each, nullable=True)) is None), None)
+        keyed_type = _type_needing_keys(columns)
     tree = Compound(SetOperator.UNION, start.tree, step.tree, is_distinct)
     recursion = Recursion(is_endless(query, name) and not node.args.get("cycle"), keyed_type)
     return BoundQuery(tree=tree, columns=tuple(map(_merged_column, start.columns, step.columns))), recursion
+
+
+def _recursive_type(of_start: SqlType) -> SqlType:
+    """Return the type of a column of a recursive query.  The step can return more digits than the start."""
+    item = of_start.element or of_start
+    has_digits = item.name is TypeName.DECIMAL or item.has_second_digits
+    return with_default_order(of_start.plain if has_digits else of_start, None)
+
+
+def _check_step_type(subject: str, of_start: SqlType, of_step: SqlType) -> None:
+    """Check that a column of a recursive query holds the values of the step.  subject: the column, as errors name it."""
+    if of_step.named_collation not in (None, collation_of_type(of_start)):
+        raise CollationMismatchError(
+            f"{subject} has another collation in its non-recursive term than overall",
+            hint="Use the COLLATE clause to set the collation of the non-recursive term.",
+        )
+    overall = common_type([of_start, with_default_order(of_step, None).with_collation(None)])
+    holds_any_text = of_start.name is TypeName.VARCHAR and of_start == of_start.plain
+    if overall != of_start and not (holds_any_text and overall.is_text):
+        raise DatatypeMismatchError(
+            f"{subject} has type {of_start} in non-recursive term but type {of_step} overall",
+            hint="cast the output of the non-recursive term to the correct type",
+        )
+
+
+def _type_needing_keys(columns: Sequence[RelationColumn]) -> SqlType | None:
+    """Return the first type whose equal values have no canonical form.  The row executor compares keys, but DuckDB only datums."""
+    spelled = [found.type for found in columns if not found.type.has_plain_equality]
+    return next((each for each in spelled if canonical_value(column("v", each, nullable=True)) is None), None)
 
 
 # ---- INTERSECT and EXCEPT by keys ----

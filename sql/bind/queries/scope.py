@@ -194,6 +194,19 @@ def _have_types(columns: Sequence[RelationColumn], types: Sequence[SqlType]) -> 
     return len(columns) == len(types) and all(own in (each.declared_type, each.exposed_type) for each, own in zip(columns, types))
 
 
+def _have_column(relations: Sequence[Relation], name: str) -> bool:
+    return any(each.name == name and not each.hidden for relation in relations for each in relation.columns)
+
+
+def _row_of_table(relation: Relation, table: TableDescriptor, *, is_returning: bool) -> TableRow:
+    """Return the values from which the system columns of a relation are computed."""
+    key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
+    returned = relation.returned if is_returning else ""
+    action = None if relation.action is None else relation.action.scope_column()
+    row = TableRow(table_id=table.table_id, key=key, returned=returned, action=action, operands=relation.operands)
+    return row if relation.tree is None else _with_leaves(row, relation, relation.tree)
+
+
 def _with_leaves(row: TableRow, relation: Relation, tree: PartitionTree) -> TableRow:
     keys = [([relation.columns[at].scope_column() for at in places], ids) for places, ids in tree.memo(_leaves_by_key).items()]
     return msgspec.structs.replace(row, leaf_keys=keys, is_parent=tree.oid_position is not None)
@@ -429,17 +442,13 @@ class QueryScope:
             return None
         for scope in self.outwards():
             named = [each for each in scope.relations if not qualifiers or each.is_named(qualifiers)]
-            if any(each.name == name and not each.hidden for relation in named for each in relation.columns):
+            if _have_column(named, name):
                 return None
             tables = [(each, each.table) for each in named if each.table is not None and (qualifiers or not each.is_version)]
             if len(tables) > 1:
                 raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
-            for relation, table in tables:
-                key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
-                returned = relation.returned if scope.clause_without_aggregates == "RETURNING" else ""
-                action = None if relation.action is None else relation.action.scope_column()
-                row = TableRow(table_id=table.table_id, key=key, returned=returned, action=action, operands=relation.operands)
-                return row if relation.tree is None else _with_leaves(row, relation, relation.tree)
+            if tables:
+                return _row_of_table(*tables[0], is_returning=scope.clause_without_aggregates == "RETURNING")
             if qualifiers and named:
                 break
         return None

@@ -100,11 +100,23 @@ class _Item(msgspec.Struct, kw_only=True):
     column: RelationColumn
 
 
+class _Results(msgspec.Struct):
+    """The bound clauses that are computed after GROUP BY.  Grouping rewrites them to use its keys."""
+
+    items: list[_Item]
+    orders: list[SortKey]
+    distinct_on: list[Scalar]
+    having: Scalar | None
+
+    def scalars(self) -> list[Scalar]:
+        """Return the expressions of all these clauses."""
+        scalars = [item.bound for item in self.items] + sorted_values(self.orders) + self.distinct_on
+        return scalars if self.having is None else [*scalars, self.having]
+
+
 def bind_select(state: QueryState, select: exp.Select, environment: Environment) -> BoundQuery:
     """Bind a SELECT.  A column has the type UNKNOWN if no context determines its type.  Raises SqlError."""
-    allow_clauses(select, *_CLAUSES)
-    if select.args.get("kind") or select.args.get("operation_modifiers"):
-        raise FeatureNotSupportedError("SELECT AS and its modifiers are not supported", position=position_of(select))
+    _check_clauses(select)
     from_ = select.args.get("from_")
     item = bind_from(state, from_.this if from_ else None, select.args.get("joins") or [], environment)
     scope = scope_of(item, environment)
@@ -114,44 +126,75 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     conditions = conjuncts_of(state.condition(where.this, scope, Clause.WHERE)) if where else []
     conditions = push_down(conditions, item.filterable)
     items = _items(state, select.expressions, scope, Clause.SELECT)
-    orders = _orders(state, select, scope, items)
-    distinct_on = _distinct_on(state, select, scope, items, orders)
-    having = select.args.get("having")
-    having_bound = state.condition(having.this, scope, Clause.HAVING) if having else None
+    results = _bind_results(state, select, scope, items)
     body = Select((), item.tree, item.joins, where=conjunction(conditions))
-    expressions = [found.bound for found in items] + sorted_values(orders) + distinct_on
-    expressions += [having_bound] if having_bound is not None else []
-    classes = set(map(type, own_nodes(*expressions)))
-    has_aggregates = AggregateCall in classes and group_aggregates(*expressions)
-    is_grouped = select.args.get("group") or having_bound is not None or scope.aggregates or has_aggregates
+
+    # The classes of the nodes spare most queries the searches for aggregates, windows and set-returning calls.
+    scalars = results.scalars()
+    classes = set(map(type, own_nodes(*scalars)))
+    has_aggregates = AggregateCall in classes and bool(group_aggregates(*scalars))
+    is_grouped = has_aggregates or _asks_for_groups(select, scope, results)
     if is_grouped:
-        grouping = _grouping(state, select, scope, items)
-        if grouping.computed:
-            body = Select(first=_with_keys(state, grouping, body))
-        grouper = Grouper(
-            grouping, scope, [source for source in state.sources if (source.virtual or source.positions).keys() <= scope.duckdb_names]
-        )
-        for found in items:
-            found.bound = grouper.rewrite(found.bound)
-        orders = [key if _is_output(key.value, items) else key.of(grouper.rewrite(key.value)) for key in orders]
-        distinct_on = [part if _is_output(part, items) else grouper.rewrite(part) for part in distinct_on]
-        having_bound = having_bound and grouper.rewrite(having_bound)
-        scope.aggregates = {name: grouper.rewrite_aggregate(aggregate) for name, aggregate in scope.aggregates.items()}
-        body = replace(body, group=tuple(grouping.elements), having=having_bound)
-    body = _with_outputs(state, body, select, items, orders, distinct_on)
-    has_sets = Call in classes and has_set_calls([*body.values, *sorted_values(orders), *distinct_on])
-    if scope.aggregates or (is_grouped and (has_sets or _has_reduction(body) or _may_pass_spellings(body))):
+        body = _with_groups(state, body, select, scope, results)
+    body = _with_outputs(state, body, select, results)
+    has_sets = Call in classes and has_set_calls([*body.values, *sorted_values(results.orders), *results.distinct_on])
+    if scope.aggregates or (is_grouped and _has_work_above_groups(body, has_sets=has_sets)):
         body = lift_above_groups(body, scope, state.duckdb_name, state.query_name())
     if has_sets:
-        for lock in select.args.get("locks") or ():
-            raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with set-returning functions in the target list")
-        body = with_expansions(state, body)
+        body = _with_set_calls(state, body, select)
     body = with_limits(state, body, select, environment)
     if select.args.get("locks"):
         body = bind_locks(state, select, body, scope)
-    passes = not (has_sets or is_grouped or body.is_distinct or body.counts or (AggregateCall in classes and window_calls(*body.results)))
-    filterable = [_pushdown_source(source, items) for source in item.filterable] if passes else []
-    return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
+    filterable = () if has_sets or is_grouped else _pushdown_sources(body, item.filterable, items, classes)
+    return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=filterable)
+
+
+def _check_clauses(select: exp.Select) -> None:
+    allow_clauses(select, *_CLAUSES)
+    if select.args.get("kind") or select.args.get("operation_modifiers"):
+        raise FeatureNotSupportedError("SELECT AS and its modifiers are not supported", position=position_of(select))
+
+
+def _bind_results(state: QueryState, select: exp.Select, scope: QueryScope, items: list[_Item]) -> _Results:
+    """Bind ORDER BY, DISTINCT ON and HAVING."""
+    orders = _orders(state, select, scope, items)
+    distinct_on = _distinct_on(state, select, scope, items, orders)
+    having = select.args.get("having")
+    return _Results(items, orders, distinct_on, state.condition(having.this, scope, Clause.HAVING) if having else None)
+
+
+def _asks_for_groups(select: exp.Select, scope: QueryScope, results: _Results) -> bool:
+    """Tell whether a query has GROUP BY or HAVING, or a sub-query with an aggregate of its rows."""
+    return bool(select.args.get("group") or results.having is not None or scope.aggregates)
+
+
+def _with_groups(state: QueryState, body: Select, select: exp.Select, scope: QueryScope, results: _Results) -> Select:
+    """Add GROUP BY and HAVING to a query, and rewrite its results in place to use the keys."""
+    items = results.items
+    grouping = _grouping(state, select, scope, items)
+    if grouping.computed:
+        body = Select(first=_with_keys(state, grouping, body))
+    sources = [source for source in state.sources if (source.virtual or source.positions).keys() <= scope.duckdb_names]
+    grouper = Grouper(grouping, scope, sources)
+    for item in items:
+        item.bound = grouper.rewrite(item.bound)
+    results.orders = [key if _is_output(key.value, items) else key.of(grouper.rewrite(key.value)) for key in results.orders]
+    results.distinct_on = [part if _is_output(part, items) else grouper.rewrite(part) for part in results.distinct_on]
+    results.having = results.having and grouper.rewrite(results.having)
+    scope.aggregates = {name: grouper.rewrite_aggregate(aggregate) for name, aggregate in scope.aggregates.items()}
+    return replace(body, group=tuple(grouping.elements), having=results.having)
+
+
+def _with_set_calls(state: QueryState, body: Select, select: exp.Select) -> Select:
+    """Expand the set-returning functions among the results of a query."""
+    if locks := select.args.get("locks"):
+        raise FeatureNotSupportedError(f"{lock_words(locks[0])} is not allowed with set-returning functions in the target list")
+    return with_expansions(state, body)
+
+
+def _has_work_above_groups(body: Select, *, has_sets: bool) -> bool:
+    """Tell whether the results of a grouped query need a query of their own above the grouping."""
+    return has_sets or _has_reduction(body) or _may_pass_spellings(body)
 
 
 def _has_reduction(body: Select) -> bool:
@@ -163,6 +206,13 @@ def _may_pass_spellings(body: Select) -> bool:
     """Tell whether a sub-query uses a key of GROUP BY for which DuckDB needs a further column (`dsdb.sql.duckdb.rewrites`)."""
     names = column_names([key for key in group_keys(body.group) if has_unseen_spellings(key.type)])
     return bool(names) and not names.isdisjoint(column_names(node for node in own_nodes(*body.results) if isinstance(node, SubQuery)))
+
+
+def _pushdown_sources(body: Select, sources: Sequence[BaseSource], items: Sequence[_Item], classes: set[type]) -> tuple[BaseSource, ...]:
+    """Return the sources of an ungrouped query that may take conditions from outside.  classes: those of its results' nodes."""
+    if body.is_distinct or body.counts or (AggregateCall in classes and window_calls(*body.results)):
+        return ()
+    return tuple([_pushdown_source(source, items) for source in sources])
 
 
 def _pushdown_source(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
@@ -301,8 +351,13 @@ def _matched(node: Scalar, items: Sequence[_Item]) -> Scalar:
     """Return the output column that has the same expression, or the expression itself."""
     # Only a column is the same as a column.
     alike = [item for item in items if column_of(item.bound) == node.name] if isinstance(node, ColumnRef) else items
-    item = next((item for item in alike if is_same(item.bound, node)), None)
+    item = _item_with(node, alike)
     return _output(item) if item is not None else node
+
+
+def _item_with(node: Scalar, items: Sequence[_Item]) -> _Item | None:
+    """Return the first output that has an expression."""
+    return next((item for item in items if is_same(item.bound, node)), None)
 
 
 def _is_output(node: Scalar, items: Sequence[_Item]) -> bool:
@@ -351,17 +406,13 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
     def element(raw: exp.Expr) -> GroupElement:
         if type(raw) in _GROUPING_KINDS:
             return GroupingList(_GROUPING_KINDS[type(raw)], tuple(map(element, raw.expressions)))
-        item = _output_at_position(raw, items, Clause.GROUP_BY)
-        if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
-            item = _named_output(raw, items, Clause.GROUP_BY)
-        if item is None and find(raw, exp.Query):
-            # Each binding of a sub-query gives it other DuckDB names, so only the unbound expressions can be equal.
-            item = next((each for each in items if each.raw is not None and each.raw.unalias().unnest() == raw.unnest()), None)
+        item = _grouped_output(raw, scope, items)
         if item is not None and group_aggregates(item.bound):
+            # Binding the output in this clause raises the error for its aggregate.
             state.scalar(item.raw.this if isinstance(item.raw, exp.Alias) else item.raw or raw, scope, Clause.GROUP_BY)
         bound = item.bound if item is not None else state.scalar(raw, scope, Clause.GROUP_BY)
         key = grouping.key_of(require_equality(bound)) or _add_key(state, grouping, bound)
-        item = item or next((each for each in items if is_same(each.bound, bound)), None)
+        item = item or _item_with(bound, items)
         if item is not None and owners.setdefault(key.column.name, item) is not item and not grouping.is_plain:
             # Two outputs with one expression are two keys: a grouping set can have one without the other.
             key = _add_key(state, grouping, bound, is_computed=True)
@@ -373,6 +424,17 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
     if group.args.get("all") is False and not grouping.is_plain:
         grouping.elements = distinct_sets(grouping.elements)
     return grouping
+
+
+def _grouped_output(raw: exp.Expr, scope: QueryScope, items: Sequence[_Item]) -> _Item | None:
+    """Return the output that an element of GROUP BY refers to: by its position, by its name, or as the same sub-query."""
+    item = _output_at_position(raw, items, Clause.GROUP_BY)
+    if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
+        item = _named_output(raw, items, Clause.GROUP_BY)
+    if item is None and find(raw, exp.Query):
+        # Each binding of a sub-query gives it other DuckDB names, so only the unbound expressions can be equal.
+        item = next((each for each in items if each.raw is not None and each.raw.unalias().unnest() == raw.unnest()), None)
+    return item
 
 
 def _add_key(state: QueryState, grouping: Grouping, bound: Scalar, *, is_computed: bool = False) -> GroupKey:
@@ -401,32 +463,40 @@ def _representative(bound: Scalar, key: Scalar, grouping: Grouping) -> Scalar:
     return case_of([(is_grouped, value)], constant(None, value.type), value.type)
 
 
-def _with_outputs(
-    state: QueryState,
-    body: Select,
-    select: exp.Select,
-    items: Sequence[_Item],
-    orders: Sequence[SortKey],
-    distinct_on: Sequence[Scalar],
-) -> Select:
-    distinct = select.args.get("distinct")
+def _with_outputs(state: QueryState, body: Select, select: exp.Select, results: _Results) -> Select:
+    """Add the SELECT list, DISTINCT and ORDER BY to a query."""
+    items, orders, distinct_on = results.items, results.orders, results.distinct_on
+    is_distinct = select.args.get("distinct") is not None
     if database_order() is not None:
         distinct_on = [_sort_key(key, items) for key in distinct_on]
         orders = [order.of(_sort_key(order.value, items)) for order in orders]
-    # PostgreSQL always sorts for DISTINCT ON, and applications count on that order.
-    is_implied = bool(distinct_on) and not orders and not has_set_calls([*distinct_on, *(item.bound for item in items)])
-    implied = [ordered(None, require_equality(key)) for key in distinct_on] if is_implied else []
-    for item in items if distinct is not None and not distinct_on else ():
-        require_equality(item.bound)
-    if distinct is not None and not distinct_on and not all(item.column.type.has_plain_equality for item in items):
-        # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
-        distinct_on = [_output(item) if has_volatile(item.bound) else item.bound for item in items]
-    if distinct is not None and not items:
+    if distinct_on and not orders:
+        orders = _implied_order(distinct_on, items)
+    if is_distinct and not distinct_on:
+        distinct_on = _keys_of_distinct(items)
+    if is_distinct and not items:
         raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
     outputs = tuple([Output(item.column.duckdb_name, item.bound) for item in items]) or filler(state.duckdb_name())
     # A constant does not affect the order, and DuckDB would take a number for a column's position.
-    kept = tuple([order for order in orders or implied if not is_constant(order.value)])
-    return replace(body, outputs=outputs, is_distinct=distinct is not None, distinct_on=tuple(distinct_on), order=kept)
+    kept = tuple([order for order in orders if not is_constant(order.value)])
+    return replace(body, outputs=outputs, is_distinct=is_distinct, distinct_on=tuple(distinct_on), order=kept)
+
+
+def _implied_order(distinct_on: Sequence[Scalar], items: Sequence[_Item]) -> list[SortKey]:
+    """Return the order of DISTINCT ON without ORDER BY.  PostgreSQL always sorts for it, and applications count on that order."""
+    if has_set_calls([*distinct_on, *(item.bound for item in items)]):
+        return []
+    return [ordered(None, require_equality(key)) for key in distinct_on]
+
+
+def _keys_of_distinct(items: Sequence[_Item]) -> list[Scalar]:
+    """Check the outputs of a plain DISTINCT.  Return them as keys if it must run as DISTINCT ON."""
+    for item in items:
+        require_equality(item.bound)
+    if all(item.column.type.has_plain_equality for item in items):
+        return []
+    # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
+    return [_output(item) if has_volatile(item.bound) else item.bound for item in items]
 
 
 def _sort_key(key: Scalar, items: Sequence[_Item]) -> Scalar:

@@ -106,19 +106,30 @@ def bind_table_function(state: QueryState, node: exp.Expr, environment: Environm
         functions = [_as_set(each, position) for each in functions]
     first, names = functions[0], [each.name for each in alias.columns] if alias is not None else []
     relation_name = alias.name if alias is not None and alias.name else first.name
-    values = [(own or (each.name if len(functions) > 1 else ""), value) for each in functions for own, value in each.values]
-    if node.args.get("ordinality"):
-        values.append(("ordinality", ordinality() if first.is_set else constant(1, BIGINT)))
+    values = _values_side_by_side(functions, has_ordinality=bool(node.args.get("ordinality")))
     columns = _columns(state, values, names, relation_name, position)
-    if (notes := current_notes()) is not None and SELECTION.is_on(node):
-        parts = [(each.row_type.row_type_id if each.row_type else 0, [own for own, _ in each.values]) for each in functions]
-        notes.function_columns[SELECTION.of(node)] = FunctionColumns(relation_name, [each.name for each in columns], parts)
+    _note_columns(node, relation_name, columns, functions)
     relation = function_relation(relation_name, columns)
     if first.is_row:
         relation = Relation(alias=relation_name, columns=columns, row_type=first.row_type)
     if first.query is not None:
         return _inlined_item(state, relation, first.query)
     return _item(state, relation, [value for _, value in values])
+
+
+def _values_side_by_side(functions: Sequence[_Function], *, has_ordinality: bool) -> Columns:
+    """Return the columns of all functions.  Among several functions, a column without a name takes that of its function."""
+    values = [(own or (each.name if len(functions) > 1 else ""), value) for each in functions for own, value in each.values]
+    if has_ordinality:
+        values.append(("ordinality", ordinality() if functions[0].is_set else constant(1, BIGINT)))
+    return values
+
+
+def _note_columns(node: exp.Expr, relation: str, columns: Sequence[RelationColumn], functions: Sequence[_Function]) -> None:
+    """Note the row types that the columns come from, so that a stored text can follow a change of their fields."""
+    if (notes := current_notes()) is not None and SELECTION.is_on(node):
+        parts = [(each.row_type.row_type_id if each.row_type else 0, [own for own, _ in each.values]) for each in functions]
+        notes.function_columns[SELECTION.of(node)] = FunctionColumns(relation, [each.name for each in columns], parts)
 
 
 def _inlined_item(state: QueryState, relation: Relation, query: BoundQuery) -> FromItem:
