@@ -55,44 +55,56 @@ def table_modes(bound: BoundStatement, named: Iterable[TableDescriptor], names: 
 
 
 def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]:
+    by_id = names.catalog.table_by_id
     match bound:
         case WholeQuery():
             yield from _of_query(bound, names)
         case Explain():
             yield from _stronger(bound.statement, names)
         case CreateTable(partition=CreateTableStatement(parent=parent)):
-            yield from [(each, LockMode.ACCESS_EXCLUSIVE) for each in [_table_of(parent, names)] if each is not None]
+            yield from _in_mode(LockMode.ACCESS_EXCLUSIVE, [_table_of(parent, names)])
         case CreateTable() if bound.definition.inherits_from:
-            yield from [
-                (each, LockMode.ACCESS_EXCLUSIVE) for each in filter(None, map(names.catalog.table_by_id, bound.definition.inherits_from))
-            ]
+            yield from _in_mode(LockMode.ACCESS_EXCLUSIVE, map(by_id, bound.definition.inherits_from))
         case Declare() | CreateTable():
             yield from _stronger(bound.query, names)
         case DropObjects(cascade=True, tag="DROP SCHEMA"):
-            for schema_id in filter(None, [names.schema_id(str(name)) for name in bound.names]):
-                tables = [each for each in names.catalog.contents(schema_id) if isinstance(each, TableDescriptor)]
-                yield from [(table, LockMode.ACCESS_EXCLUSIVE) for table in tables]
+            yield from _in_mode(LockMode.ACCESS_EXCLUSIVE, _tables_of_schemas(bound, names))
         case DropObjects(tag="DROP TABLE"):
             for table in filter(None, [_table_of(name.parts, names) for name in bound.names]):
-                yield from [
-                    (each, LockMode.ACCESS_EXCLUSIVE) for each in (*filter(None, map(names.catalog.table_by_id, table.parent_ids)), table)
-                ]
+                yield from _in_mode(LockMode.ACCESS_EXCLUSIVE, [*map(by_id, table.parent_ids), table])
         case TruncateStatement(cascade=True):
-            rest, seen = [each for name in bound.tables if (each := _table_of(name, names)) is not None], set[int]()
-            while rest:
-                seen.add((table := rest.pop()).table_id)
-                yield table, LockMode.ACCESS_EXCLUSIVE
-                children = map(names.catalog.table_by_id, table.referenced_by)
-                rest += [child for child in children if child is not None and child.table_id not in seen]
+            yield from _in_mode(LockMode.ACCESS_EXCLUSIVE, _truncated_in_cascade(bound, names))
         case ReplicationStep():
-            yield from [(table, LockMode.ROW_EXCLUSIVE) for table in filter(None, map(names.catalog.table_by_id, bound.table_ids))]
+            yield from _in_mode(LockMode.ROW_EXCLUSIVE, map(by_id, bound.table_ids))
         case CopyStatement() | ImportStatement():
             if (target := _table_of(bound.table, names)) is not None:
                 yield target, LockMode.ROW_EXCLUSIVE
                 yield from _parents(target, names)
         case _:
             mode, named = _of_command(bound)
-            yield from [(each, mode) for name in named if (each := _table_of(name, names)) is not None]
+            yield from _in_mode(mode, [_table_of(name, names) for name in named])
+
+
+def _in_mode(mode: LockMode, tables: Iterable[TableDescriptor | None]) -> list[TableMode]:
+    """Pair the tables that exist with a mode."""
+    return [(table, mode) for table in tables if table is not None]
+
+
+def _tables_of_schemas(statement: DropObjects, names: Names) -> Iterator[TableDescriptor]:
+    for schema_id in filter(None, [names.schema_id(str(name)) for name in statement.names]):
+        yield from [each for each in names.catalog.contents(schema_id) if isinstance(each, TableDescriptor)]
+
+
+def _truncated_in_cascade(statement: TruncateStatement, names: Names) -> Iterator[TableDescriptor]:
+    """Yield the named tables, and all whose foreign keys lead to them."""
+    waiting = [table for name in statement.tables if (table := _table_of(name, names)) is not None]
+    seen = set[int]()
+    while waiting:
+        table = waiting.pop()
+        seen.add(table.table_id)
+        yield table
+        children = map(names.catalog.table_by_id, table.referenced_by)
+        waiting += [child for child in children if child is not None and child.table_id not in seen]
 
 
 def _of_query(query: WholeQuery, names: Names) -> Iterator[TableMode]:

@@ -146,16 +146,23 @@ def _indexed(nodes: list[tuple[int, exp.Literal]], tables: Iterable[TableDescrip
         return bool(indexed) and any(found.name in indexed or found.name not in columns for found in find_all(tree, exp.Column))
 
     for slot, node in nodes if in_predicates or in_keys else ():
-        operand: exp.Expr = node
-        while isinstance(operand.parent, exp.Condition | exp.Tuple) and not (
-            _is_test(operand.parent) or isinstance(operand.parent, exp.Connector)
-        ):
-            operand = operand.parent
-        condition = operand.parent if operand.parent is not None and _is_test(operand.parent) else operand
+        operand, condition = _operand_and_test(node)
         # In `(owner, status) IN ((7, 'open'))`, a predicate about texts does not depend on the number.
         is_implying = (node.is_string or has_numbers) and may_name(condition, in_predicates)
         if not isinstance(condition.parent, exp.Update) and (may_name(operand, in_keys) or is_implying):
             yield slot
+
+
+def _operand_and_test(literal: exp.Literal) -> tuple[exp.Expr, exp.Expr]:
+    """Return the whole operand that has a literal, and the test of that operand.  Outside a test, both are the whole expression."""
+    operand: exp.Expr = literal
+    while (parent := operand.parent) is not None:
+        if _is_test(parent):
+            return operand, parent
+        if isinstance(parent, exp.Connector) or not isinstance(parent, exp.Condition | exp.Tuple):
+            break
+        operand = parent
+    return operand, operand
 
 
 def _is_test(node: exp.Expr) -> bool:

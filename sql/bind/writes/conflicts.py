@@ -69,29 +69,44 @@ def no_arbiter_error() -> InvalidColumnReferenceError:
 
 def _target(write: WriteBinder, node: exp.Expr) -> Conflict:
     """Find the unique indexes and EXCLUDE constraints that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
-    table, constraint = write.table, node.args.get("constraint")
     indexes = [index for index in (write.writer.primary, *write.writer.secondary) if index.index.is_valid]
     unique = [index for index in indexes if index.is_unique or index.is_deferrable or index.is_exclusive]
-    if constraint is not None:
-        named = [index for index in unique if index.index.name == constraint.name and (index.is_primary or index.index.is_constraint)]
-        if not named:
-            raise UndefinedObjectError(f'constraint "{constraint.name}" for table "{table.name}" does not exist')
-        ids = [part.column_id for part in named[0].index.columns]
-        write.relation.check(Right.SELECT, [at for at, each in enumerate(table.columns) if each.column_id in ids])
-        return Conflict(tuple(named))
-    if not node.args.get("conflict_keys"):
-        return Conflict(tuple(unique), has_target=False)
+    if (constraint := node.args.get("constraint")) is not None:
+        return _by_constraint(write, constraint.name, unique)
+    if node.args.get("conflict_keys"):
+        return _by_inference(write, node, unique)
+    return Conflict(tuple(unique), has_target=False)
+
+
+def _by_constraint(write: WriteBinder, name: str, unique: Sequence[IndexEntries]) -> Conflict:
+    """Find the index of ON CONSTRAINT, and check that the user may read its columns."""
+    table = write.table
+    named = [index for index in unique if index.index.name == name and (index.is_primary or index.index.is_constraint)]
+    if not named:
+        raise UndefinedObjectError(f'constraint "{name}" for table "{table.name}" does not exist')
+    ids = [part.column_id for part in named[0].index.columns]
+    write.relation.check(Right.SELECT, [at for at, each in enumerate(table.columns) if each.column_id in ids])
+    return Conflict(tuple(named))
+
+
+def _by_inference(write: WriteBinder, node: exp.Expr, unique: Sequence[IndexEntries]) -> Conflict:
+    """Find the indexes that have the keys of a clause, and whose predicates follow from its WHERE, or may do so for some parameters."""
     wanted, given = _inferred(write, node)
     known = [(index, *_keys(write, index, wanted, given)) for index in unique if not index.is_exclusive]
-    usable = [(index, keys) for index, keys, needed in known if len(keys) == len(wanted) and not needed]
+    found = _with_keys(wanted, [(index, keys) for index, keys, needed in known if not needed])
     has_parameters = any(find_nodes(each, Parameter) for each in given)
     unproved = [(index, needed) for index, keys, needed in known if keys == wanted and needed and has_parameters]
-    found = [index for index, keys in usable if keys == wanted]
-    # Released versions ignore the collations and modifiers within an expression, and take VARCHAR for TEXT.
-    found = found or [index for index, keys in usable if set(map(_outline, keys)) == set(map(_outline, wanted))]
     if not found and not unproved and not write.state.context.is_validating:
         raise no_arbiter_error()
     return Conflict(tuple(found), unproved=tuple(unproved), given=given)
+
+
+def _with_keys(wanted: set[int | Scalar], indexes: Sequence[tuple[IndexEntries, set[int | Scalar]]]) -> list[IndexEntries]:
+    """Return the indexes with exactly some keys, or else those whose keys differ only in details of their types."""
+    if exact := [index for index, keys in indexes if keys == wanted]:
+        return exact
+    # Released versions ignore the collations and modifiers within an expression, and take VARCHAR for TEXT.
+    return [index for index, keys in indexes if len(keys) == len(wanted) and set(map(_outline, keys)) == set(map(_outline, wanted))]
 
 
 def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | Scalar], list[Scalar]]:

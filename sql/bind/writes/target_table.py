@@ -251,20 +251,8 @@ class RowConstraints:
     """
 
     def __init__(self, target: WriteTarget, binder: TableBinder, assigned: Collection[int] | None = None) -> None:
-        table, names = target.table, list(target.columns)
-
-        def stored(text: str, use: Use, column: ColumnDescriptor | None = None) -> CompiledExpression:
-            bound = binder.bind_stored(text, use, table, target.stored_scope, column)
-            return CompiledExpression(bound, binder.compile(bound, target.columns))
-
-        domains = [
-            CompiledExpression(
-                with_value(test, column_node(names[at], column.type.base, nullable=True)), binder.compile(test, {TESTED: at})
-            )
-            for at, column in enumerate(table.columns)
-            if column.type.has_domain and not column.hidden and (assigned is None or at in assigned or column.generated is not None)
-            if (test := bind_test(column.type, binder)) is not None
-        ]
+        table = target.table
+        domains = _domain_tests(target, binder, assigned)
         self._domains = tuple([rule.compiled for rule in domains])
         self._table, self._positions = table, target.columns
         self._shown = _readable(table, binder)
@@ -272,22 +260,12 @@ class RowConstraints:
         required = [at for at, column in enumerate(table.columns) if column.is_required or column.column_id in becoming]
         self.required = tuple([at for at in required if not table.columns[at].is_virtual])
         """Positions of the stored columns that are NOT NULL."""
-        checks: list[tuple[str | int, CompiledExpression]] = []
-        for at, value in virtual_values(table, target.relation.columns, binder.context).items():
-            if at in required:
-                has_value = negated(null_test(value))
-                checks.append((at, CompiledExpression(has_value, binder.compile(has_value, target.columns))))
-        checks += [
-            (check.name, stored(check.expression, Use.CHECK)) for check in table.checks if check.not_null is None and check.is_enforced
-        ]
-        for index in table.indexes:
-            if index.has_period and index.state >= IndexState.WRITE_ONLY:
-                checks.append((index.name, stored(table.period_check(index).expression, Use.CHECK)))
+        checks = _row_checks(target, binder, required)
         self._checks = tuple([(name, rule.compiled) for name, rule in checks])
         self.conditions = (*domains, *[rule for _, rule in checks])
         """The tests of domains, which raise their errors, and the CHECK constraints."""
         self.generators = {
-            at: stored(each.generated, Use.GENERATED, each)
+            at: _compiled_text(target, binder, each.generated, Use.GENERATED, each)
             for at, each in enumerate(table.columns)
             if each.generated is not None and not each.is_virtual
         }
@@ -349,6 +327,43 @@ class RowConstraints:
         if len(self._shown) == sum(not column.hidden for column in columns):
             return f"Failing row contains ({shown})."
         return f"Failing row contains ({', '.join([columns[at].name for at in self._shown])}) = ({shown})."
+
+
+def _domain_tests(target: WriteTarget, binder: TableBinder, assigned: Collection[int] | None) -> list[CompiledExpression]:
+    """Compile the constraints of the domains of the columns that get new values."""
+    names, tests = list(target.columns), []
+    for at, column in enumerate(target.table.columns):
+        if not column.type.has_domain or column.hidden:
+            continue
+        is_written = assigned is None or at in assigned or column.generated is not None
+        if is_written and (test := bind_test(column.type, binder)) is not None:
+            of_column = with_value(test, column_node(names[at], column.type.base, nullable=True))
+            tests.append(CompiledExpression(of_column, binder.compile(test, {TESTED: at})))
+    return tests
+
+
+def _row_checks(target: WriteTarget, binder: TableBinder, required: Container[int]) -> list[tuple[str | int, CompiledExpression]]:
+    """Compile NOT NULL of the virtual columns, by their positions, then the CHECK constraints and those of periods, by their names."""
+    table = target.table
+    checks: list[tuple[str | int, CompiledExpression]] = []
+    for at, value in virtual_values(table, target.relation.columns, binder.context).items():
+        if at in required:
+            has_value = negated(null_test(value))
+            checks.append((at, CompiledExpression(has_value, binder.compile(has_value, target.columns))))
+    for check in table.checks:
+        if check.not_null is None and check.is_enforced:
+            checks.append((check.name, _compiled_text(target, binder, check.expression, Use.CHECK)))
+    for index in table.indexes:
+        if index.has_period and index.state >= IndexState.WRITE_ONLY:
+            checks.append((index.name, _compiled_text(target, binder, table.period_check(index).expression, Use.CHECK)))
+    return checks
+
+
+def _compiled_text(
+    target: WriteTarget, binder: TableBinder, text: str, use: Use, column: ColumnDescriptor | None = None
+) -> CompiledExpression:
+    bound = binder.bind_stored(text, use, target.table, target.stored_scope, column)
+    return CompiledExpression(bound, binder.compile(bound, target.columns))
 
 
 def _spelled_value(value: Datum, column: ColumnDescriptor) -> str:

@@ -63,20 +63,39 @@ def _reason(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
     for name, words in _CLAUSES.items():
         if query.args.get(name):
             return f"containing {words}"
+    if (kind := _kind_of_blocking_call(query, catalog)) is not None:
+        return f"that return {kind} functions"
+    if not _has_single_base(query, catalog):
+        return "that do not select from a single table or view"
+    return "containing TABLESAMPLE" if query.args["from_"].this.args.get("sample") else None
+
+
+def _kind_of_blocking_call(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
+    """Return the kind of a call in the outputs or ORDER BY that does not map one row to one value; None if there is none."""
     computed = [*query.expressions, *([query.args["order"]] if query.args.get("order") else [])]
     nodes = [node for part in computed for node in outside_queries(part)]
     if any(isinstance(node, exp.Window) for node in nodes):
-        return "that return window functions"
-    called = {node.name.lower() for node in nodes if isinstance(node, exp.Anonymous) and routine_id_of(node) is None}
+        return "window"
+    calls = [node for node in nodes if isinstance(node, exp.Anonymous)]
+    routines = list(filter(None, [catalog.routine_by_id(routine_id_of(call) or 0) for call in calls]))
+    if _has_built_in_aggregate(calls) or any(each.aggregate for each in routines):
+        return "aggregate"
+    if any(map(is_set_returning, nodes)) or any(each.returns_set for each in routines):
+        return "set-returning"
+    return None
+
+
+def _has_built_in_aggregate(calls: list[exp.Anonymous]) -> bool:
+    called = {call.name.lower() for call in calls if routine_id_of(call) is None}
     kinds = {each.kind for each in OVERLOADS.values() if each.name.lower() in called} if called else set()
-    routines = [catalog.routine_by_id(routine_id_of(node) or 0) for node in nodes if isinstance(node, exp.Anonymous)]
-    if FunctionKind.AGGREGATE in kinds or not called.isdisjoint(JSON_AGGREGATE_CALLS) or any(each and each.aggregate for each in routines):
-        return "that return aggregate functions"
-    if any(map(is_set_returning, nodes)) or any(each is not None and each.returns_set for each in routines):
-        return "that return set-returning functions"
+    return FunctionKind.AGGREGATE in kinds or not called.isdisjoint(JSON_AGGREGATE_CALLS)
+
+
+def _has_single_base(query: exp.Expr, catalog: CatalogSnapshot) -> bool:
+    """Tell whether FROM is one table, or one view that is not materialized."""
     first = query.args.get("from_")
-    reference = None if first is None or query.args.get("joins") or first.this.args.get("joins") else reference_of(first.this)
+    if first is None or query.args.get("joins") or first.this.args.get("joins"):
+        return False
+    reference = reference_of(first.this)
     below = None if reference is None else catalog.table_by_id(reference.table_id)
-    if first is None or below is None or below.is_materialized:
-        return "that do not select from a single table or view"
-    return "containing TABLESAMPLE" if first.this.args.get("sample") else None
+    return below is not None and not below.is_materialized
