@@ -24,7 +24,7 @@ from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.coerce import coerce_unchecked
-from dsdb.sql.bind.stored.notes import FunctionColumns, RowConstructor, noting
+from dsdb.sql.bind.stored.notes import FunctionColumns, Notes, RowConstructor, noting
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
 from dsdb.sql.bind.stored.reading import default_tree, field_selections, function_items
 from dsdb.sql.catalog.catalog import key_of
@@ -92,23 +92,35 @@ def follow_fields(
     fields: the old name of each present one, in their order; None for a new one.  users: the objects that may spell out its rows.
     before: binds with the old fields.
     """
-    assert type_.fields is not None, type_
-    type_id, old_names = type_.row_type_id, type_.fields.names
-    database_id, renames = before.database.database_id, {old: new for new, old in fields.items() if old is not None and old != new}
-    sources = [None if old is None else old_names.index(old) for old in fields.values()]
-    reshaping = None if sources == list(range(len(old_names))) else Reshaping(type_, sources, before.names)
+    type_id, database_id = type_.row_type_id, before.database.database_id
+    renames = {old: new for new, old in fields.items() if old is not None and old != new}
+    reshaping = _reshaping(type_, fields, before)
     candidates = [*objects_naming(editor.catalog, database_id, [*renames, *ROW_FUNCTIONS]), *(users if reshaping else ())]
     for old in {key_of(each): each for each in candidates}.values():
-        with noting() as notes:
-            for text, bind in bindings(old, before):
-                if may_expand_rows(text) or any(may_name(text, name) for name in renames) or (reshaping and may_spell_rows(text)):
-                    with suppress(SqlError):  # it fails already, and the caller checks it again
-                        bind()
+        notes = _uses_of_fields(old, renames, before, is_reshaped=bool(reshaping))
         taken = {place for place, number in notes.selections.items() if number == type_id and renames}
         aliases = {place: alias for place, each in notes.function_columns.items() if (alias := _alias(each, type_id, fields))}
         constructors = [each for each in notes.constructors.values() if each.type_id == type_id]
         if (taken or aliases or reshaping) and (held := editor.current(old)) is not None:
             _Renaming(taken, renames, aliases, reshaping, constructors).change(held, editor)
+
+
+def _reshaping(type_: SqlType, fields: Mapping[str, str | None], before: StatementBinder) -> Reshaping | None:
+    """Return how the rows of a type change; None if all fields keep their places."""
+    assert type_.fields is not None, type_
+    old_names = type_.fields.names
+    sources = [None if old is None else old_names.index(old) for old in fields.values()]
+    return None if sources == list(range(len(old_names))) else Reshaping(type_, sources, before.names)
+
+
+def _uses_of_fields(held: TableDescriptor | Member, renames: Mapping[str, str], before: StatementBinder, *, is_reshaped: bool) -> Notes:
+    """Bind the texts of an object that the change may affect, and return the binder's notes."""
+    with noting() as notes:
+        for text, bind in bindings(held, before):
+            if may_expand_rows(text) or any(may_name(text, name) for name in renames) or (is_reshaped and may_spell_rows(text)):
+                with suppress(SqlError):  # it fails already, and the caller checks it again
+                    bind()
+    return notes
 
 
 def _alias(item: FunctionColumns, type_id: int, fields: Mapping[str, str | None]) -> list[str]:

@@ -22,7 +22,7 @@ from dsdb.sql.bind.stored.printer import expression_key, is_same_expression
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.compatibility import enforces, is_same_check
-from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InvalidObjectDefinitionError, InvalidTableDefinitionError
 
 _replace = msgspec.structs.replace
@@ -156,13 +156,7 @@ def inherit_foreign_keys(table: TableDescriptor, parent: TableDescriptor) -> Tab
     for key in parent.foreign_keys:
         mapped = {field: tuple([ids[each] for each in getattr(key, field)]) for field in ("columns", "delete_columns")}
         new = _replace(key, parent_key=key.name, comment=None, **mapped)
-        equal = [each for each in keys if enforces(_replace(table, foreign_keys=(each,)), [new])]
-        free = [
-            each
-            for each in equal
-            if each.parent_key not in above and (each.is_deferrable, each.is_deferred) == (key.is_deferrable, key.is_deferred)
-        ]
-        known = next(iter([each for each in equal if each.parent_key == key.name] or free), None)
+        known = _existing_key(table, keys, new, above)
         if known is None:
             keys = [each for each in keys if each.parent_key != key.name]
             taken = constraint_names(_replace(table, foreign_keys=tuple(keys)))
@@ -172,6 +166,20 @@ def inherit_foreign_keys(table: TableDescriptor, parent: TableDescriptor) -> Tab
             keys[keys.index(known)] = _replace(new, name=known.name, comment=known.comment, is_valid=known.is_valid or key.is_valid)
         kept.add(key.name)
     return _replace(table, foreign_keys=tuple([key for key in keys if not key.parent_key or key.parent_key in kept]))
+
+
+def _existing_key(
+    table: TableDescriptor, keys: list[ForeignKeyDescriptor], new: ForeignKeyDescriptor, above: set[str]
+) -> ForeignKeyDescriptor | None:
+    """Find the key of a partition that can stand for an inherited one: its earlier copy, or else an equal key of the partition's own.
+
+    above: the names of the parent's keys.
+    """
+    equal = [each for each in keys if enforces(_replace(table, foreign_keys=(each,)), [new])]
+    copies = [each for each in equal if each.parent_key == new.parent_key]
+    timing = (new.is_deferrable, new.is_deferred)
+    free = [each for each in equal if each.parent_key not in above and (each.is_deferrable, each.is_deferred) == timing]
+    return next(iter(copies or free), None)
 
 
 def row_triggers(table: TableDescriptor | None) -> dict[str, TriggerDescriptor]:

@@ -15,7 +15,7 @@ from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.named_types import types_within
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import checked_class
 from dsdb.sql.catalog.partitioning import MAXVALUE, MINVALUE, KeyExpression, PartitionBound, PartitionKey, PartitionStrategy
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -132,20 +132,25 @@ def check_partitioned(table: TableDescriptor) -> None:
         raise FeatureNotSupportedError("not-null constraints on partitioned tables cannot be NO INHERIT")
     if any(index.is_clustered for index in table.indexes):
         raise FeatureNotSupportedError("cannot mark index clustered in partitioned table")
-    for index in [each for each in table.indexes if each.refuses_rows]:
-        kind = "PRIMARY KEY" if index.is_key else "EXCLUDE" if index.exclusion else "UNIQUE"
-        # Rows that conflict must be in the same partition.
-        equal = {part.column_id for at, part in enumerate(index.columns) if not index.exclusion or index.exclusion[at] == "="}
-        names = {column.name for column in table.columns if column.column_id in equal}
-        for operand in operands_of(table):
-            if not operand.is_column:
-                detail = f"{kind} constraints cannot be used when partition keys include expressions."
-                raise FeatureNotSupportedError(f"unsupported {kind} constraint with partition key definition", detail=detail)
-            if operand.text not in names:
-                raise FeatureNotSupportedError(
-                    "unique constraint on partitioned table must include all partitioning columns",
-                    detail=f'{kind} constraint on table "{table.name}" lacks column "{operand.text}" which is part of the partition key.',
-                )
+    for index in table.indexes:
+        if index.refuses_rows:
+            _check_has_partition_key(table, index)
+
+
+def _check_has_partition_key(table: TableDescriptor, index: IndexDescriptor) -> None:
+    """Check that rows that conflict in a unique or EXCLUDE constraint are in the same partition."""
+    kind = "PRIMARY KEY" if index.is_key else "EXCLUDE" if index.exclusion else "UNIQUE"
+    equal = {part.column_id for at, part in enumerate(index.columns) if not index.exclusion or index.exclusion[at] == "="}
+    names = {column.name for column in table.columns if column.column_id in equal}
+    for operand in operands_of(table):
+        if not operand.is_column:
+            detail = f"{kind} constraints cannot be used when partition keys include expressions."
+            raise FeatureNotSupportedError(f"unsupported {kind} constraint with partition key definition", detail=detail)
+        if operand.text not in names:
+            raise FeatureNotSupportedError(
+                "unique constraint on partitioned table must include all partitioning columns",
+                detail=f'{kind} constraint on table "{table.name}" lacks column "{operand.text}" which is part of the partition key.',
+            )
 
 
 # ---- Bounds ----

@@ -7,6 +7,7 @@ Such a query runs once for a statement, and released nodes can bind it.  The oth
 """
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.query import bind_query
@@ -83,6 +84,39 @@ def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
     return True
 
 
+class _SubQuery(NamedTuple):
+    """A parsed sub-query of a policy.  scope: the row of the policy's table."""
+
+    query: exp.Select
+    scope: QueryScope
+    binder: StatementBinder
+
+    def selecting(self, *outputs: exp.Expr) -> exp.Select:
+        """Return a copy with other outputs, and without WHERE and DISTINCT."""
+        rows = copy_of(self.query)
+        for name, clause in (("where", None), ("distinct", None), ("expressions", [copy_of(output) for output in outputs])):
+            rows.set(name, clause)
+        return rows
+
+    def is_own(self, expression: exp.Expr) -> bool:
+        """Tell whether an expression needs only the sub-query's own tables."""
+        return _is_bound(self.selecting(expression), self.binder)
+
+    def bound(self, *outputs: exp.Expr) -> Select:
+        """Bind some outputs, which may use the row too."""
+        select = _bind(self.selecting(*outputs), self.binder, Environment(parent=self.scope))
+        assert isinstance(select, Select), select
+        return select
+
+
+class _Correlation(NamedTuple):
+    """The WHERE of a sub-query as `inner = outer`, where only `outer` uses the row, and the conditions that do not use it."""
+
+    inner: exp.Expr
+    outer: exp.Expr
+    own: list[exp.Expr]
+
+
 def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) -> exp.Expr | None:
     """Turn EXISTS or IN that is correlated by one equality into an uncorrelated IN; None for others.
 
@@ -90,54 +124,50 @@ def _independent(place: exp.Expr, scope: QueryScope, binder: StatementBinder) ->
     """
     query = _query_of(place).unnest()
     clauses = {name for name, value in query.args.items() if value}
-    if (
-        not isinstance(place, exp.Exists | exp.In)
-        or not isinstance(query, exp.Select)
-        or not clauses <= _REWRITTEN
-        or "where" not in clauses
-    ):
+    if not isinstance(place, exp.Exists | exp.In) or not isinstance(query, exp.Select):
         return None
-
-    def selecting(*outputs: exp.Expr) -> exp.Select:
-        rows = copy_of(query)
-        for name, clause in (("where", None), ("distinct", None), ("expressions", [copy_of(output) for output in outputs])):
-            rows.set(name, clause)
-        return rows
-
-    def is_own(expression: exp.Expr) -> bool:
-        return _is_bound(selecting(expression), binder)
-
-    def bound(*outputs: exp.Expr) -> Select:
-        select = _bind(selecting(*outputs), binder, Environment(parent=scope))
-        assert isinstance(select, Select), select
-        return select
-
-    outputs = bound(*query.expressions)
-    if sum(map(is_set_call, nodes_in(outputs))) > sum(map(is_set_call, nodes_in(bound(exp.Null())))):
+    if not clauses <= _REWRITTEN or "where" not in clauses:
         return None
-    if isinstance(place, exp.Exists) and group_aggregates(*outputs.values):
-        return exp.true()  # an aggregate without GROUP BY returns a row, whatever the condition is
+    rows = _SubQuery(query, scope, binder)
+    outputs = rows.bound(*query.expressions)
+    if sum(map(is_set_call, nodes_in(outputs))) > sum(map(is_set_call, nodes_in(rows.bound(exp.Null())))):
+        return None
+    if group_aggregates(*outputs.values):
+        # An aggregate without GROUP BY returns a row, whatever the condition is.
+        return exp.true() if isinstance(place, exp.Exists) else None
     has_keys = "distinct" in clauses and query.args["distinct"].args.get("on") is not None
-    if isinstance(place, exp.In) and (has_keys or group_aggregates(*outputs.values) or _has_window(outputs.values)):
+    if isinstance(place, exp.In) and (has_keys or _has_window(outputs.values)):
         return None
+    correlation = _correlation_of(rows)
+    return None if correlation is None else _uncorrelated_in(place, rows, correlation)
+
+
+def _correlation_of(rows: _SubQuery) -> _Correlation | None:
+    """Split the WHERE of a sub-query; None unless exactly one equality ties it to the row."""
     own, ties = list[exp.Expr](), list[exp.Expr]()
-    for condition in _conjuncts(query.args["where"].this):
-        (own if is_own(condition) else ties).append(condition)
+    for condition in _conjuncts(rows.query.args["where"].this):
+        (own if rows.is_own(condition) else ties).append(condition)
     if len(ties) != 1 or not isinstance(ties[0], exp.EQ):
         return None
     inner, outer = ties[0].this, ties[0].expression
-    if not is_own(inner):
+    if not rows.is_own(inner):
         inner, outer = outer, inner
-    if not is_own(inner) or not _uses_only(bound(outer).values[0], scope):
+    if not rows.is_own(inner) or not _uses_only(rows.bound(outer).values[0], rows.scope):
         return None
+    return _Correlation(inner, outer, own)
+
+
+def _uncorrelated_in(place: exp.Expr, rows: _SubQuery, correlation: _Correlation) -> exp.Expr | None:
+    """Return `outer IN (SELECT inner …)` for an EXISTS or IN; None if that would not mean the same."""
+    inner, outer, own = correlation
     is_exact = not _is_below_connectors(place)
     if is_exact:
         own.append(exp.Is(this=copy_of(inner), expression=exp.Null(), negate=True))
     if isinstance(place, exp.In):
         if is_exact or find(place.this, exp.Column) is not None:
             return None
-        own.append(exp.EQ(this=copy_of(query.expressions[0].unalias()), expression=copy_of(place.this)))
-    values = selecting(inner)
+        own.append(exp.EQ(this=copy_of(rows.query.expressions[0].unalias()), expression=copy_of(place.this)))
+    values = rows.selecting(inner)
     values.set("where", exp.Where(this=exp.and_(*own)) if own else None)
     found = exp.In(this=copy_of(outer), query=exp.Subquery(this=values))
     return exp.Anonymous(this="coalesce", expressions=[found, exp.false()]) if is_exact else found

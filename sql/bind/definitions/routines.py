@@ -78,7 +78,7 @@ def named_type(written: SignatureType, names: Names) -> SqlType:
 
 def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:
     """Find the routine that DROP, ALTER, GRANT or COMMENT names.  Raises UndefinedFunctionError, and other SqlErrors."""
-    noun = "function" if name.kind == "ROUTINE" and name.arguments is not None else name.kind.lower()
+    noun = name.kind.lower()
     if len(name.parts) > 1 and name.parts[-2] != "pg_catalog":
         names.schema(name.parts[-2])
     known = names.routines(name.parts)
@@ -87,22 +87,34 @@ def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:
         if not found:
             raise UndefinedFunctionError(f'could not find a {noun.replace("routine", "function")} named "{name}"')
     else:
-        types = [named_type(each.type, names) for each in name.arguments if each.mode is not ArgumentMode.OUT]
-        found = [each for each in known if each.takes(types)]
-        if name.kind != "FUNCTION" and all(each.mode is None for each in name.arguments):
-            # As the standard has it, the list may also have the outputs of a procedure.
-            found += [each for each in known if each.is_procedure and each not in found and each.takes(types, with_outputs=True)]
-        shown = f"{name}({', '.join(map(str, types)) or '*' * (name.kind == 'AGGREGATE')})"
-        if not found:
-            hint = "Built-in functions cannot be changed or dropped." if name.parts[-1] in BY_NAME else None
-            raise UndefinedFunctionError(f"{noun} {shown} does not exist", hint=hint)
-        if len(found) == 1 and name.kind not in found[0].words:
-            raise WrongObjectTypeError(f"function {shown} is not an aggregate" if noun == "aggregate" else f"{shown} is not a {noun}")
+        found = _routines_by_signature(name, known, names)
     if len(found) > 1:
-        noun = name.kind.lower()
         hint = f"Specify the argument list to select the {noun} unambiguously." if name.arguments is None else None
         raise AmbiguousFunctionError(f'{noun} name "{name}" is not unique', hint=hint)
     return found[0]
+
+
+def _routines_by_signature(name: ObjectName, known: Sequence[RoutineDescriptor], names: Names) -> list[RoutineDescriptor]:
+    """Keep the routines that have the arguments of a name, at least one.  Raises UndefinedFunctionError, WrongObjectTypeError."""
+    assert name.arguments is not None, name
+    types = [named_type(each.type, names) for each in name.arguments if each.mode is not ArgumentMode.OUT]
+    found = [each for each in known if each.takes(types)]
+    if name.kind != "FUNCTION" and all(each.mode is None for each in name.arguments):
+        # As the standard has it, the list may also have the outputs of a procedure.
+        found += [each for each in known if each.is_procedure and each not in found and each.takes(types, with_outputs=True)]
+    _check_found(name, types, found)
+    return found
+
+
+def _check_found(name: ObjectName, types: Sequence[SqlType], found: Sequence[RoutineDescriptor]) -> None:
+    """Check that a routine has a signature, and that a single one is of the named kind."""
+    noun = "function" if name.kind == "ROUTINE" else name.kind.lower()
+    shown = f"{name}({', '.join(map(str, types)) or '*' * (name.kind == 'AGGREGATE')})"
+    if not found:
+        hint = "Built-in functions cannot be changed or dropped." if name.parts[-1] in BY_NAME else None
+        raise UndefinedFunctionError(f"{noun} {shown} does not exist", hint=hint)
+    if len(found) == 1 and name.kind not in found[0].words:
+        raise WrongObjectTypeError(f"function {shown} is not an aggregate" if noun == "aggregate" else f"{shown} is not a {noun}")
 
 
 def signature_in(text: str, names: Names) -> tuple[tuple[str, ...], list[SqlType]]:

@@ -90,13 +90,20 @@ class _RuleTexts:
                 self.columns[each.column_id] = each.name
 
 
-def _insertion(action: exp.Expr, texts: _RuleTexts, binder: StatementBinder) -> tuple[ViewReference, tuple[str | None, ...]]:
+def _inserted_row(action: exp.Expr) -> list[exp.Expr]:
+    """Return the values of an action that is a plain INSERT of one row.  Raises FeatureNotSupportedError for other actions."""
     rows = action.expression if type(action) is exp.Insert else None
     if action.args.get("returning") or action.args.get("conflict"):
         raise unsupported_rule("with RETURNING or ON CONFLICT")
     has_more = any(each.args.get(name) for each in (action, rows or action) for name in ("with_", "limit", "offset"))
     if not isinstance(rows, exp.Values) or len(rows.expressions) != 1 or has_more:
         raise unsupported_rule("with another action than a plain INSERT of one row of VALUES")
+    [row] = rows.expressions
+    return row.expressions if isinstance(row, exp.Tuple) else [row]
+
+
+def _insertion(action: exp.Expr, texts: _RuleTexts, binder: StatementBinder) -> tuple[ViewReference, tuple[str | None, ...]]:
+    row = _inserted_row(action)
     named = target_of(action)
     assert isinstance(named, exp.Table), named
     table = binder.names.changed_table([part.name for part in named.parts])
@@ -104,8 +111,8 @@ def _insertion(action: exp.Expr, texts: _RuleTexts, binder: StatementBinder) -> 
     if table.query is not None or not all(isinstance(each, exp.Identifier) for each in listed):
         raise unsupported_rule("that inserts into a view or into a part of a column")
     binder.access.check_schema(table)
-    target, [row] = WriteTarget(table, binder.database.name), rows.expressions
-    values = [value for each in (row.expressions if isinstance(row, exp.Tuple) else [row]) for value in texts.expanded(each)]
+    target = WriteTarget(table, binder.database.name)
+    values = [value for each in row for value in texts.expanded(each)]
     columns = [table.columns[at] for at in target.positions(listed) or target.visible_positions()[: len(values)]]
     if len(columns) != len(values):
         more = "expressions than target columns" if len(values) > len(columns) else "target columns than expressions"

@@ -47,29 +47,16 @@ def with_options(old: SequenceDescriptor, options: SequenceOptions, *, is_new: b
     data_type = old.data_type if options.data_type is None else _TYPES.get(options.data_type, "")
     if not data_type:
         raise InvalidParameterError("sequence type must be smallint, integer, or bigint")
-    limit = _LIMITS[data_type]
     increment = old.increment if options.increment is None else options.increment
     if increment == 0:
         raise InvalidParameterError("INCREMENT must not be zero")
-    old_limit = _LIMITS[old.data_type]
-    least = old.minimum if options.minimum is None else options.minimum
-    if (is_new and options.minimum is None) or least == "":
-        least = 1 if increment > 0 else -limit
-    elif options.minimum is None and least == -old_limit:
-        least = -limit
-    most = old.maximum if options.maximum is None else options.maximum
-    if (is_new and options.maximum is None) or most == "":
-        most = limit - 1 if increment > 0 else -1
-    elif options.maximum is None and most == old_limit - 1:
-        most = limit - 1
-    assert isinstance(least, int), "replaced above"
-    assert isinstance(most, int), "replaced above"
-    for word, bound in (("MINVALUE", least), ("MAXVALUE", most)):
-        if not -limit <= bound < limit:
-            raise InvalidParameterError(f"{word} ({bound}) is out of range for sequence data type {data_type}")
-    if least >= most:
-        raise InvalidParameterError(f"MINVALUE ({least}) must be less than MAXVALUE ({most})")
-    start = options.start if options.start is not None else (least if increment > 0 else most) if is_new else old.start
+    least, most = _bounds(old, options, data_type, is_ascending=increment > 0, is_new=is_new)
+    if options.start is not None:
+        start = options.start
+    elif is_new:
+        start = least if increment > 0 else most
+    else:
+        start = old.start
     cache = old.asked_cache if options.cache is None else options.cache
     if cache < 1:
         raise InvalidParameterError(f"CACHE ({cache}) must be greater than zero")
@@ -86,6 +73,26 @@ def with_options(old: SequenceDescriptor, options: SequenceOptions, *, is_new: b
     )
     check_within(new, start, "START")
     return new
+
+
+def _bounds(old: SequenceDescriptor, options: SequenceOptions, data_type: str, *, is_ascending: bool, is_new: bool) -> tuple[int, int]:
+    """Return MINVALUE and MAXVALUE: the given ones, else the old ones, else the defaults.  One at the end of the old type moves."""
+    limit, old_limit = _LIMITS[data_type], _LIMITS[old.data_type]
+    least, most = (1, limit - 1) if is_ascending else (-limit, -1)
+    if isinstance(options.minimum, int):
+        least = options.minimum
+    elif options.minimum is None and not is_new:
+        least = -limit if old.minimum == -old_limit else old.minimum
+    if isinstance(options.maximum, int):
+        most = options.maximum
+    elif options.maximum is None and not is_new:
+        most = limit - 1 if old.maximum == old_limit - 1 else old.maximum
+    for word, bound in (("MINVALUE", least), ("MAXVALUE", most)):
+        if not -limit <= bound < limit:
+            raise InvalidParameterError(f"{word} ({bound}) is out of range for sequence data type {data_type}")
+    if least >= most:
+        raise InvalidParameterError(f"MINVALUE ({least}) must be less than MAXVALUE ({most})")
+    return least, most
 
 
 def check_within(sequence: SequenceDescriptor, value: int, word: str) -> None:

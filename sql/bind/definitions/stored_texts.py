@@ -83,50 +83,26 @@ def resolved(
     keeps_qualifiers: the expression has two rows of its table, OLD and NEW.
     """
     root = exp.Paren(this=copy_of(tree))
-    nodes = list(root.dfs())
-    for number, node in enumerate(nodes):
-        START.set(node, number)
-    try:
-        with noting() as notes:
-            tables = bind(copy_of(root.this)) or {}
-    except SqlError:
-        bind(copy_of(tree))  # the same error, with its true position
-        raise
+    nodes = _numbered_nodes(root)
+    notes, tables = _bind_with_notes(root.this, tree, bind)
     own = set() if is_query else set(map(id, own_columns(root)))
     if _write_out_operators(nodes, notes) or (not only_enums and _expand_rows(nodes, notes, set() if keeps_qualifiers else own)):
         return resolved(root.this, bind, names, now, is_query=is_query, only_enums=only_enums, keeps_qualifiers=keeps_qualifiers)
     for position, use in notes.casts.items():
         _put_cast(nodes[position - 1], use, names)
-    # A star of fields copies its row, so it comes after the row's parts.
-    order = sorted(enumerate(nodes, start=1), key=lambda each: -each[0] if each[0] in notes.fields else -len(nodes) - 1)
-    for position, node in order:
-        if node.is_string and len(types := notes.types.get(position, set())) == 1:
-            [type_] = types
-            if not only_enums or (type_.element or type_).labels is not None:
-                _put_type(node, type_, names, now)
-        elif IS_NATIONAL.is_on(node):
-            node.replace(exp.Cast(this=exp.Literal.string(node.name), to=parse_type("bpchar")))
-        elif position in notes.routines and isinstance(node, exp.Anonymous):
-            call = node.replace(exp.Anonymous(this=node.name, expressions=node.expressions)) if isinstance(node, XmlCall) else node
-            put_routine_id(call, notes.routines[position])
-        elif position in notes.operators:
-            put_operator_id(node, notes.operators[position])
-        elif position in notes.extension_calls:
-            _put_call(node, notes.extension_calls[position], names)
-        elif position in notes.calls and isinstance(node, exp.Column):
-            node.replace(exp.Anonymous(this=node.name, expressions=[]))
-        elif isinstance(node, exp.Dot) and position in notes.fields and not only_enums:
-            _put_fields(node, notes.fields[position])
-        elif only_enums or keeps_qualifiers:
+    for position, node in _with_stars_last(nodes, notes):
+        if _resolve_literal(node, notes.types.get(position, set()), names, now, only_enums=only_enums):
             continue
-        elif id(node) in own and node.text("table") != POLICY_ROW:
-            _refuse_whole_row(node, position, notes)
-            node.replace(exp.Column(this=node.this))
-        elif isinstance(node, exp.Column | exp.Star | exp.Dot):
-            _put_columns(node, position, notes)
-        elif isinstance(node, exp.Table) and position in tables:
-            node.set("catalog", None)
-            node.set("db", identifier(names.schema_of(tables[position].table)))
+        if _resolve_call(node, position, notes, names) or only_enums:
+            continue
+        if isinstance(node, exp.Dot) and position in notes.fields:
+            _put_fields(node, notes.fields[position])
+        elif keeps_qualifiers:
+            continue
+        elif isinstance(node, exp.Table):
+            _put_schema(node, tables.get(position), names)
+        else:
+            _resolve_column(node, position, notes, is_own=id(node) in own)
     resolve_types(root, names.type)
     put_collation_ids(root, names)
     without_positions(root)
@@ -164,6 +140,75 @@ def stored_text(tree: exp.Expr, *, is_query: bool = False) -> str:
 def without_path(names: Names) -> Names:
     """Return the names of the same database without a search_path, so that each object needs its schema."""
     return Names(names.catalog, names.database_id, names.database, ())
+
+
+def _numbered_nodes(root: exp.Expr) -> list[exp.Expr]:
+    """Give each node of a tree a position of its own, by which the binder's notes refer to it.  Return the nodes in that order."""
+    nodes = list(root.dfs())
+    for number, node in enumerate(nodes):
+        START.set(node, number)
+    return nodes
+
+
+def _bind_with_notes(numbered: exp.Expr, original: exp.Expr, bind: Bind) -> tuple[Notes, Mapping[int, NamedTable]]:
+    """Bind a copy of a numbered tree.  Return the binder's decisions, and the tables by their positions."""
+    try:
+        with noting() as notes:
+            tables = bind(copy_of(numbered)) or {}
+    except SqlError:
+        bind(copy_of(original))  # the same error, with its true position
+        raise
+    return notes, tables
+
+
+def _with_stars_last(nodes: Sequence[exp.Expr], notes: Notes) -> list[tuple[int, exp.Expr]]:
+    """Return the nodes with their positions.  A star of fields copies its row, so it comes after the row's parts."""
+    return sorted(enumerate(nodes, start=1), key=lambda each: -each[0] if each[0] in notes.fields else -len(nodes) - 1)
+
+
+def _resolve_literal(node: exp.Expr, types: set[SqlType], names: Names, now: int | None, *, only_enums: bool) -> bool:
+    """Give a string the type that the binder has chosen, if it has chosen only one.  Tell whether the node is such a string."""
+    if node.is_string and len(types) == 1:
+        [type_] = types
+        if not only_enums or (type_.element or type_).labels is not None:
+            _put_type(node, type_, names, now)
+    elif IS_NATIONAL.is_on(node):
+        node.replace(exp.Cast(this=exp.Literal.string(node.name), to=parse_type("bpchar")))
+    else:
+        return False
+    return True
+
+
+def _resolve_call(node: exp.Expr, position: int, notes: Notes, names: Names) -> bool:
+    """Write the function or operator that the binder has chosen into a node.  Tell whether it has noted one."""
+    if position in notes.routines and isinstance(node, exp.Anonymous):
+        call = node.replace(exp.Anonymous(this=node.name, expressions=node.expressions)) if isinstance(node, XmlCall) else node
+        put_routine_id(call, notes.routines[position])
+    elif position in notes.operators:
+        put_operator_id(node, notes.operators[position])
+    elif position in notes.extension_calls:
+        _put_call(node, notes.extension_calls[position], names)
+    elif position in notes.calls and isinstance(node, exp.Column):
+        node.replace(exp.Anonymous(this=node.name, expressions=[]))
+    else:
+        return False
+    return True
+
+
+def _resolve_column(node: exp.Expr, position: int, notes: Notes, *, is_own: bool) -> None:
+    """Qualify a column or a star of a query.  is_own: it is a column in the definition of its table, and loses its qualifier."""
+    if is_own and node.text("table") != POLICY_ROW:
+        _refuse_whole_row(node, position, notes)
+        node.replace(exp.Column(this=node.this))
+    elif isinstance(node, exp.Column | exp.Star | exp.Dot):
+        _put_columns(node, position, notes)
+
+
+def _put_schema(node: exp.Table, named: NamedTable | None, names: Names) -> None:
+    """Qualify a table by its schema.  named: None for an item that is no table, such as a query of WITH."""
+    if named is not None:
+        node.set("catalog", None)
+        node.set("db", identifier(names.schema_of(named.table)))
 
 
 def _write_out_operators(nodes: Sequence[exp.Expr], notes: Notes) -> bool:
@@ -278,27 +323,48 @@ def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str
 
 def _object_text(text: str, type_: SqlType, names: Names) -> str:
     """Return the oid of an object of a user; for other objects, a name that needs no search_path.  Raises UndefinedTableError."""
-    parts, number = name_parts(text), None
-    if type_.name is TypeName.REGTYPE and (found := names.type(parts)) is not None and found.labels is not None:
-        number = found.labels.type_id
-    elif type_.name is TypeName.REGTYPE and found is None:
+    parts = name_parts(text)
+    match type_.name:
+        case TypeName.REGTYPE:
+            return _type_text(text, names.type(parts), names)
+        case TypeName.REGPROC | TypeName.REGPROCEDURE:
+            return _routine_text(text, names)
+        case TypeName.REGNAMESPACE if parts[-1] != PUBLIC_SCHEMA:
+            return _oid_or_text(names.schema_id(parts[-1]), text)
+        case TypeName.REGCLASS if set(parts[-2:-1]).isdisjoint(VIRTUAL_SCHEMAS):
+            return _relation_text(text, parts, names)
+    return text
+
+
+def _type_text(text: str, found: SqlType | None, names: Names) -> str:
+    """found: the user's type that the text names."""
+    if found is None:
         with contextlib.suppress(SqlError):
             text = built_in_type(text).general_name
-    elif type_.name is TypeName.REGTYPE and found is not None:
-        return ".".join(map(quoted_name, without_path(names).type_parts(found)))
-    elif type_.name in (TypeName.REGPROC, TypeName.REGPROCEDURE):
-        name = name_parts(text.partition("(")[0])
-        routines = names.routines(name) if len(name) == 1 and name[0] not in BY_NAME else []
-        return f"{quoted_name(names.schema_of(routines[0]))}.{text}" if len({each.schema_id for each in routines}) == 1 else text
-    elif type_.name is TypeName.REGNAMESPACE and parts[-1] != PUBLIC_SCHEMA:
-        number = names.schema_id(parts[-1])
-    elif type_.name is TypeName.REGCLASS and set(parts[-2:-1]).isdisjoint(VIRTUAL_SCHEMAS):
-        if (index := names.index(parts)) is not None:
-            return f"{quoted_name(names.schema_of(index[0]))}.{quoted_name(index[1].name)}"
-        relation = names.relation(parts)
-        if relation is not None or parts[-1] not in NEWER_TABLES:
-            relation = relation or names.table(parts)
-            number = relation.table_id if isinstance(relation, TableDescriptor) else relation.sequence_id
+        return text
+    if found.labels is not None:
+        return _oid_or_text(found.labels.type_id, text)
+    return ".".join(map(quoted_name, without_path(names).type_parts(found)))
+
+
+def _routine_text(text: str, names: Names) -> str:
+    name = name_parts(text.partition("(")[0])
+    routines = names.routines(name) if len(name) == 1 and name[0] not in BY_NAME else []
+    return f"{quoted_name(names.schema_of(routines[0]))}.{text}" if len({each.schema_id for each in routines}) == 1 else text
+
+
+def _relation_text(text: str, parts: Sequence[str], names: Names) -> str:
+    if (index := names.index(parts)) is not None:
+        return f"{quoted_name(names.schema_of(index[0]))}.{quoted_name(index[1].name)}"
+    relation = names.relation(parts)
+    if relation is None and parts[-1] in NEWER_TABLES:
+        return text
+    relation = relation or names.table(parts)
+    return _oid_or_text(relation.table_id if isinstance(relation, TableDescriptor) else relation.sequence_id, text)
+
+
+def _oid_or_text(number: int | None, text: str) -> str:
+    """Return the oid for the id of an object, or its text if it has no valid oid."""
     return text if number is None or not 0 < object_oid(number) < OID_END else str(object_oid(number))
 
 

@@ -244,15 +244,9 @@ class _Reader:
     def _column(self, new: ColumnDefinition) -> list[Constraint | NotNull]:
         """Add a column, and return the constraints in its definition."""
         name, type_node = new.name, new.type.this
-        if self._base is not None and self._base.column(name) is not None:
-            raise DuplicateColumnError(f'column "{name}" of relation "{self._name}" already exists', position=new.position)
-        if any(column.descriptor.name == name for column in self._columns):
-            raise DuplicateColumnError(f'column "{name}" specified more than once', position=new.position)
+        self._check_name_is_free(new)
         serial = _SERIAL.get(type_node.name if isinstance(type_node, exp.DType) else "")
-        column_type = self._binder.database.keyed(self._binder.names.collated(serial or self._binder.type_named(new.type), new.collation))
-        if new.allows_nan or self._binder.context.allows_nan:
-            column_type = nan_type(column_type) if new.allows_nan else with_nan(column_type)
-        check_storable(name, column_type)
+        column_type = self._stored_type(new, serial or self._binder.type_named(new.type))
         column = _Column(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
         if name in self.inherited:
             column.descriptor = self.inherited[name]
@@ -276,6 +270,22 @@ class _Reader:
                 case Identity():
                     self._identity(column, clause)
         return [clause for clause in new.clauses if isinstance(clause, Constraint | NotNull)]
+
+    def _check_name_is_free(self, new: ColumnDefinition) -> None:
+        if self._base is not None and self._base.column(new.name) is not None:
+            raise DuplicateColumnError(f'column "{new.name}" of relation "{self._name}" already exists', position=new.position)
+        if any(column.descriptor.name == new.name for column in self._columns):
+            raise DuplicateColumnError(f'column "{new.name}" specified more than once', position=new.position)
+
+    def _stored_type(self, new: ColumnDefinition, declared: SqlType) -> SqlType:
+        """Return the type of a new column with its collation, and with NaN if it allows that.  Raises SqlErrors."""
+        column_type = self._binder.database.keyed(self._binder.names.collated(declared, new.collation))
+        if new.allows_nan:
+            column_type = nan_type(column_type)
+        elif self._binder.context.allows_nan:
+            column_type = with_nan(column_type)
+        check_storable(new.name, column_type)
+        return column_type
 
     def _check_clauses(self, new: ColumnDefinition, *, is_serial: bool) -> None:
         """Check that the clauses of a column do not contradict each other.  Raises SqlSyntaxError."""

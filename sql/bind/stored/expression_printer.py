@@ -179,8 +179,8 @@ class ExpressionPrinter:
             return self._links.pop(id(node))
         for link in () if id(node.this) in self._links else operator_chain(node)[:-1]:
             self._links[id(link)] = self._printed(link)
-        printed = self._operation(node) or self._condition(node) or self._value(node) or Printed(self._special(node))
-        return self._closed(printed)
+        printed = self._operation(node) or self._condition(node) or self._value(node) or self._literal(node) or self._postfix(node)
+        return self._closed(printed or Printed(self._special(node)))
 
     def _closed(self, printed: Printed) -> Printed:
         return Printed(f"({printed.text})") if self.style is Style.POSTGRES and printed.level < Level.CAST else printed
@@ -269,16 +269,22 @@ class ExpressionPrinter:
             case exp.Between():
                 return self._between(node, word)
             case exp.Like() | exp.ILike() | exp.SimilarTo() if not is_negated:
-                words, symbol = _PATTERNS[type(node)]
-                is_symbol = symbol is not None and self.style is not Style.PLAIN
-                shown = _with_schema(f"{'!' if word else ''}{symbol}", node) if is_symbol else word + words
-                return self._infix(node.this, shown, node.expression)
+                return self._pattern_match(node, word)
             case exp.Escape() if not is_negated:
-                pattern = node.this.this if isinstance(node.this, exp.Not) else node.this
-                word = "NOT " if pattern is not node.this or pattern.args.get("negate") else ""
-                matched = self._infix(pattern.this, word + _PATTERNS[type(pattern)][0], pattern.expression)
-                return Printed(f"{matched.text} ESCAPE {self.text(node.expression)}", Level.OPERATOR)
+                return self._match_with_escape(node)
         return None
+
+    def _pattern_match(self, node: exp.Expr, word: str) -> Printed:
+        words, symbol = _PATTERNS[type(node)]
+        is_symbol = symbol is not None and self.style is not Style.PLAIN
+        shown = _with_schema(f"{'!' if word else ''}{symbol}", node) if is_symbol else word + words
+        return self._infix(node.this, shown, node.expression)
+
+    def _match_with_escape(self, node: exp.Escape) -> Printed:
+        pattern = node.this.this if isinstance(node.this, exp.Not) else node.this
+        word = "NOT " if pattern is not node.this or pattern.args.get("negate") else ""
+        matched = self._infix(pattern.this, word + _PATTERNS[type(pattern)][0], pattern.expression)
+        return Printed(f"{matched.text} ESCAPE {self.text(node.expression)}", Level.OPERATOR)
 
     def _negation(self, node: exp.Expr) -> Printed:
         """Print NOT (a IN …) and a NOT IN … as they were written, because PostgreSQL shows them differently."""
@@ -325,6 +331,7 @@ class ExpressionPrinter:
     # ---- Values ----
 
     def _value(self, node: exp.Expr) -> Printed | None:
+        """Print a keyword, a column, a parameter, a call or one of its arguments; None for other nodes."""
         if type(node) in _WORDS:
             return Printed(_WORDS[type(node)])
         if isinstance(node, JSON_NODES):
@@ -333,6 +340,23 @@ class ExpressionPrinter:
             case exp.Column():
                 is_word = is_keyword_value(node) or IS_DOMAIN_VALUE.get(node)
                 return Printed(node.name.upper() if is_word else ".".join(map(self.name, node.parts)))
+            case XmlCall():
+                return Printed(f"{node.name.upper()}({_xml_arguments(node, self)})")
+            case exp.Anonymous():
+                return Printed(self._call(node))
+            case exp.Parameter():
+                return Printed(f"${node.name}")
+            case exp.Kwarg() if isinstance(node.expression, exp.Variadic):
+                return Printed(f"VARIADIC {quoted_name(node.name)} => {self.text(node.expression.this)}")
+            case exp.Kwarg():
+                return Printed(f"{quoted_name(node.name)} => {self.text(node.expression)}")
+            case exp.Variadic():
+                return Printed(f"VARIADIC {self.text(node.this)}")
+        return None
+
+    def _literal(self, node: exp.Expr) -> Printed | None:
+        """Print a number, a string, a bit string or a Boolean; None for other nodes."""
+        match node:
             case exp.Literal() if not node.is_string:
                 return Printed(node.name) if self.style is Style.PLAIN else _number(node.name)
             case exp.Literal():
@@ -344,6 +368,11 @@ class ExpressionPrinter:
                 return Printed(f"{'B' if isinstance(node, exp.BitString) else 'X'}'{node.name}'")
             case exp.Boolean():
                 return Printed("true" if node.this else "false")
+        return None
+
+    def _postfix(self, node: exp.Expr) -> Printed | None:
+        """Print a cast, a subscript, a slice or the selection of a field; None for other nodes."""
+        match node:
             case exp.Cast():
                 inner = without_parentheses(node.this)
                 is_bare = self.style is not Style.POSTGRES or inner.is_string or isinstance(node.this, exp.Null | exp.Array)
@@ -362,18 +391,6 @@ class ExpressionPrinter:
                 names = name_parts_of(node.this)
                 left = ".".join(map(self.name, names)) if is_name else f"({self.text(node.this)})"
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
-            case XmlCall():
-                return Printed(f"{node.name.upper()}({_xml_arguments(node, self)})")
-            case exp.Anonymous():
-                return Printed(self._call(node))
-            case exp.Parameter():
-                return Printed(f"${node.name}")
-            case exp.Kwarg() if isinstance(node.expression, exp.Variadic):
-                return Printed(f"VARIADIC {quoted_name(node.name)} => {self.text(node.expression.this)}")
-            case exp.Kwarg():
-                return Printed(f"{quoted_name(node.name)} => {self.text(node.expression)}")
-            case exp.Variadic():
-                return Printed(f"VARIADIC {self.text(node.this)}")
         return None
 
     def _call(self, node: exp.Anonymous) -> str:

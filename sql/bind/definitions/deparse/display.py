@@ -343,14 +343,19 @@ def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
     if len(items) != len(names) or any(item.is_star for item in items):
         is_same = isinstance(first, exp.Values) and names == [f"column{number}" for number in range(1, len(names) + 1)]
         return tree if is_same else _wrapped(tree, view, names)
-    bare = {node.name for node in find_all(tree, exp.Column) if not node.table and node.find_ancestor(exp.Order, exp.Group, exp.Distinct)}
-    changes = [(old, new) for item, new in zip(items, names) if (old := output_name(item, None)) not in (new, UNNAMED)]
-    if any(bare.intersection(pair) for pair in changes):
+    if _renaming_changes_keys(tree, items, names):
         return _wrapped(tree, view, names)
     for branch in branches_of(tree):
         if isinstance(branch, exp.Select) and (branch is first or not _sorts_by_name(branch)) and len(branch.expressions) == len(names):
             branch.set("expressions", [aliased(item.unalias(), name) for item, name in zip(branch.expressions, names)])
     return tree
+
+
+def _renaming_changes_keys(tree: exp.Expr, items: Sequence[exp.Expr], names: Sequence[str]) -> bool:
+    """Tell whether ORDER BY, GROUP BY or DISTINCT ON has the old or the new name of an output that gets another one."""
+    bare = {node.name for node in find_all(tree, exp.Column) if not node.table and node.find_ancestor(exp.Order, exp.Group, exp.Distinct)}
+    changes = [(old, new) for item, new in zip(items, names) if (old := output_name(item, None)) not in (new, UNNAMED)]
+    return any(bare.intersection(pair) for pair in changes)
 
 
 def _sorts_by_name(query: exp.Select) -> bool:

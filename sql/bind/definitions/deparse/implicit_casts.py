@@ -66,47 +66,71 @@ _BARE_CONSTANTS = {INT: re.compile("[0-9]+"), NUMERIC: re.compile(r"[0-9]+\.[0-9
 def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = None) -> None:
     """Change the casts below an annotated root (`operand_types`).  assigned: the type that gets its value; TEXT for a view."""
     for node in reversed(list(walk(root))):
-        match node:
-            case exp.Cast():
-                _simplify_cast(node)
-            case exp.Operator() if node.args["operator"] == "@@":
-                # Else it is full-text search.
-                left, right = annotated_type(node.this), annotated_type(node.expression)
-                TAKES_JSON_PATH.set(node, left.is_json or (left == UNKNOWN and right.is_text))
-            case exp.Operator() if _type(node.expression) == VARCHAR and quantified(node.expression) is None:
-                _convert(node.expression, TEXT)
-            case UserOperator() if isinstance(operator := names.catalog.member(node.operator_id), OperatorDescriptor):
-                _of_arguments([each for each in (node.this, node.expression) if each is not None], operator.operands)
-            case exp.Sqrt() | exp.Cbrt():
-                _convert(node.this, DOUBLE)
-            case exp.WithinGroup() if node.this.name == "percentile_cont":
-                for value in [each for each in (*node.this.expressions, node.expression.expressions[0].this) if _type(each).is_numeric]:
-                    _convert(value, DOUBLE)
-            case exp.Substring() if HAS_COMMAS.is_on(node) or (_type(node.args["start"]).is_text and not node.args.get("length")):
-                call = exp.Anonymous(this="substring", expressions=list(copy_of(node).iter_expressions()))
-                _of_call(ANNOTATION.set(node.replace(call), Annotation(_type(node))), names)
-            case exp.In() if node.expressions and not any(map(is_query, node.expressions)):
-                _of_list(node)
-            case exp.Case():
-                _of_case(node)
-            case exp.Array() if not any(map(is_query, node.expressions)):
-                _unify(node.expressions)
-            case XmlCall():
-                _of_xml_call(node)
-            case exp.Anonymous():
-                keys = _keys_among_arguments(node)
-                _of_call(node, names)
-                for key, at in keys:
-                    key.replace(copy_of(_arguments(node)[at]))
-            case exp.Select() | exp.SetOperation() | exp.Values() if shows_names(node) or (node.parent is root and assigned == TEXT):
-                _of_outputs(node)
-            case _ if isinstance(node, _OPERATORS):
-                _of_operator(type(node), list(node.iter_expressions()))
+        if not isinstance(node, exp.Select | exp.SetOperation | exp.Values):
+            _of_expression(node, names)
+        elif shows_names(node) or (node.parent is root and assigned == TEXT):
+            _of_outputs(node)
     if assigned is not None and _is_untyped(root.this):
         _convert(root.this, assigned.base.plain)
     # Only the sort keys of queries show this.
     for cast in find_all(root, exp.Cast) if find(root, exp.Select) else ():
         CALLS_FUNCTION.set(cast, _calls_function(cast))
+
+
+def _of_expression(node: exp.Expr, names: Names) -> None:
+    """Cast the operands of one node, whose own operands have their casts already."""
+    match node:
+        case exp.Cast():
+            _simplify_cast(node)
+        case exp.Operator() if node.args["operator"] == "@@":
+            TAKES_JSON_PATH.set(node, _matches_json_path(node))
+        case exp.Operator() if _type(node.expression) == VARCHAR and quantified(node.expression) is None:
+            _convert(node.expression, TEXT)
+        case UserOperator() if isinstance(operator := names.catalog.member(node.operator_id), OperatorDescriptor):
+            _of_arguments([each for each in (node.this, node.expression) if each is not None], operator.operands)
+        case exp.Sqrt() | exp.Cbrt():
+            _convert(node.this, DOUBLE)
+        case exp.WithinGroup() if node.this.name == "percentile_cont":
+            _of_percentile(node)
+        case exp.Substring() if _shows_as_call(node):
+            call = exp.Anonymous(this="substring", expressions=list(copy_of(node).iter_expressions()))
+            _of_call(ANNOTATION.set(node.replace(call), Annotation(_type(node))), names)
+        case exp.In() if node.expressions and not any(map(is_query, node.expressions)):
+            _of_list(node)
+        case exp.Case():
+            _of_case(node)
+        case exp.Array() if not any(map(is_query, node.expressions)):
+            _unify(node.expressions)
+        case XmlCall():
+            _of_xml_call(node)
+        case exp.Anonymous():
+            _of_call_and_sort_keys(node, names)
+        case _ if isinstance(node, _OPERATORS):
+            _of_operator(type(node), list(node.iter_expressions()))
+
+
+def _matches_json_path(node: exp.Operator) -> bool:
+    """Tell whether `@@` is the operator of JSON paths, and not that of full-text search."""
+    left, right = annotated_type(node.this), annotated_type(node.expression)
+    return left.is_json or (left == UNKNOWN and right.is_text)
+
+
+def _shows_as_call(node: exp.Substring) -> bool:
+    """Tell whether PostgreSQL shows SUBSTRING with commas: if it was written so, or takes only a pattern."""
+    return HAS_COMMAS.is_on(node) or (_type(node.args["start"]).is_text and not node.args.get("length"))
+
+
+def _of_percentile(node: exp.WithinGroup) -> None:
+    values = (*node.this.expressions, node.expression.expressions[0].this)
+    for value in [each for each in values if _type(each).is_numeric]:
+        _convert(value, DOUBLE)
+
+
+def _of_call_and_sort_keys(call: exp.Anonymous, names: Names) -> None:
+    keys = _keys_among_arguments(call)
+    _of_call(call, names)
+    for key, at in keys:
+        key.replace(copy_of(_arguments(call)[at]))
 
 
 def _type(node: exp.Expr) -> SqlType:
@@ -238,22 +262,32 @@ def _retype_literal(node: exp.Expr) -> None:
 
 
 def _operand_types(kind: type[exp.Expr], types: Sequence[SqlType]) -> list[SqlType]:
+    """Return the types that PostgreSQL's operator takes for operands of some types."""
     names = {type_.name for type_ in types}
     if names <= set(NUMBERS):
-        widest = SqlType(max(names, key=NUMBERS.index))
-        if widest.is_float or (kind is exp.Pow and widest.is_integer):
-            return [each if each.is_float and kind is not exp.Pow else DOUBLE for each in types]
-        return [widest] * len(types) if widest == NUMERIC or kind is exp.Mod else list(types)
+        return _number_operand_types(kind, types, SqlType(max(names, key=NUMBERS.index)))
     if kind in (exp.Mul, exp.Div) and TypeName.INTERVAL in names:
         return [DOUBLE if each.is_numeric else each for each in types]
     if MONEY in types:
         return [DOUBLE if each == NUMERIC else each for each in types]
     if kind is exp.Sub and names <= set(_MOMENTS):
         return [SqlType(max(names, key=_MOMENTS.index))] * len(types)
+    return _string_operand_types(kind, types)
+
+
+def _number_operand_types(kind: type[exp.Expr], types: Sequence[SqlType], widest: SqlType) -> list[SqlType]:
+    if widest.is_float or (kind is exp.Pow and widest.is_integer):
+        return [each if each.is_float and kind is not exp.Pow else DOUBLE for each in types]
+    return [widest] * len(types) if widest == NUMERIC or kind is exp.Mod else list(types)
+
+
+def _string_operand_types(kind: type[exp.Expr], types: Sequence[SqlType]) -> list[SqlType]:
+    """Choose between TEXT and CHAR for the strings among some operands.  Other operands keep their types."""
     if kind in _PATTERNS:
         return [TEXT if each == VARCHAR or (at and each == _CHAR) else each for at, each in enumerate(types)]
     if kind is exp.DPipe and any(each.is_array or each.is_unknown for each in types):
         return list(types)
+    names = {type_.name for type_ in types}
     is_padded = TypeName.CHAR in names and TypeName.TEXT not in names and kind is not exp.DPipe
     return [(_CHAR if is_padded else TEXT) if each.name in _STRINGS else each for each in types]
 
@@ -340,13 +374,17 @@ def _of_xml_call(call: XmlCall) -> None:
 
 def _of_call(call: exp.Anonymous, names: Names) -> None:
     arguments, number = _arguments(call), routine_id_of(call)
-    types = tuple(map(_type, arguments))
     if any(isinstance(each, exp.Kwarg | exp.Variadic) for each in arguments):
         return
-    if number is not None:
-        routine = names.catalog.routine_by_id(number)
-        _of_arguments(arguments, () if routine is None else [each.type for each in routine.inputs])
-    elif call.name in INPUT_FUNCTIONS or call.name in OUTPUT_FUNCTIONS or call.name in SEND_FUNCTIONS:
+    if number is None:
+        _of_built_in_call(call, arguments)
+    elif (routine := names.catalog.routine_by_id(number)) is not None:
+        _of_arguments(arguments, [each.type for each in routine.inputs])
+
+
+def _of_built_in_call(call: exp.Anonymous, arguments: Sequence[exp.Expr]) -> None:
+    types = tuple(map(_type, arguments))
+    if call.name in INPUT_FUNCTIONS or call.name in OUTPUT_FUNCTIONS or call.name in SEND_FUNCTIONS:
         _of_type_function(call, arguments)
     elif call.name in ("coalesce", "greatest", "least"):
         _unify(arguments, call)

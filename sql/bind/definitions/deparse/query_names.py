@@ -147,11 +147,7 @@ def _rename(node: exp.Expr, visible: Mapping[str, str], taken: Set[str], bare: S
     items = list(_items(node))
     for item in items:
         name = _name_of(item)
-        free = (f"{name}_{number}" for number in count(1))
-        used = {*taken, *map(_name_of, items), *bare}
-        # The column of a function may be named after its alias.
-        is_fixed = not name or name in bare or isinstance(item.this, exp.Func)
-        own[name] = next(each for each in free if each not in used) if name in taken and not is_fixed else name
+        own[name] = _unique_name(item, items, taken, bare)
         taken.add(own[name])
         _put_alias(item, name, own[name], node)
         hidden += [item.this] if isinstance(item, exp.Subquery) else []
@@ -161,6 +157,17 @@ def _rename(node: exp.Expr, visible: Mapping[str, str], taken: Set[str], bare: S
     for part in node.walk(prune=lambda each: each is not node and (isinstance(each, exp.Select) or id(each) in done)):
         if part is not node and isinstance(part, exp.Select | exp.Column) and id(part) not in done:
             _rename(part, own, taken, bare)
+
+
+def _unique_name(item: exp.Expr, siblings: list[exp.Expr], taken: Set[str], bare: Set[str]) -> str:
+    """Return the name of an item of FROM, with a number if the name is taken and may change."""
+    name = _name_of(item)
+    # The column of a function may be named after its alias.
+    is_fixed = not name or name in bare or isinstance(item.this, exp.Func)
+    if is_fixed or name not in taken:
+        return name
+    used = {*taken, *map(_name_of, siblings), *bare}
+    return next(numbered for number in count(1) if (numbered := f"{name}_{number}") not in used)
 
 
 def _items(node: exp.Expr) -> Iterator[exp.Expr]:

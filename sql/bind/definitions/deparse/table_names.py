@@ -12,6 +12,7 @@ the same if either name also means something else:     UPDATE u AS t SET b = t.b
 
 from collections import Counter
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.facts import REFERENCE
@@ -24,6 +25,14 @@ from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
 from dsdb.sqlglot_copy import exp
+
+
+class _StoredItem(NamedTuple):
+    """An item of FROM, the names that its table had when the tree was stored, and that table today."""
+
+    node: exp.Table
+    reference: ViewReference
+    table: TableDescriptor
 
 
 class TableRenamer:
@@ -45,26 +54,28 @@ class TableRenamer:
             by_name.setdefault(node.alias_or_name, []).append(node)
         taken = {*by_name, *self._aliases, *self._bare}
         for name, nodes in by_name.items():
-            references = [reference_of(node) for node in nodes]
-            if not any(references):
-                continue
-            others = self._aliases[name] - sum(bool(node.alias) for node in nodes)
-            # Then `name.column` certainly is a column of this table.
-            is_sure = not others and len({each and each.table_id for each in references}) == 1
-            qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
-            found = [(node, each, table) for node, each in zip(nodes, references) if each and (table := self._table_of(each))]
-            if found and qualified is not None and not any(self._is_misread(*each) for each in found):
-                table = found[0][2]
-                is_free = not any(node.alias for node in nodes) and table.name not in taken and name not in self._bare
-                taken.add(table.name)
-                renames = {old: table.column_by_id(number).name for _, each, _ in found for number, old in each.columns}
-                for column in qualified:
-                    _rename(column, table.name if is_free else name, renames.get(column.name, column.name))
-                for node in nodes:
-                    self._put_name(node, table, alias=None if is_free else name)
+            found = [_StoredItem(node, each, table) for node in nodes if (each := reference_of(node)) and (table := self._table_of(each))]
+            if found and self._names_one_table(name, nodes) and not any(self._is_misread(*each) for each in found):
+                self._rename_in_place(name, nodes, found, taken)
             else:
-                for node, reference, table in found:
-                    self._put_columns(node, reference, table)
+                for each_found in found:
+                    self._put_columns(*each_found)
+
+    def _names_one_table(self, name: str, nodes: list[exp.Table]) -> bool:
+        """Tell whether `name.column` certainly is a column of one table.  nodes: the tables that have this name or alias."""
+        other_items = self._aliases[name] - sum(bool(node.alias) for node in nodes)
+        return not other_items and len({each and each.table_id for each in map(reference_of, nodes)}) == 1
+
+    def _rename_in_place(self, name: str, nodes: list[exp.Table], found: list[_StoredItem], taken: set[str]) -> None:
+        """Rename a table and its qualified columns.  It keeps `name` as an alias if its own name is among `taken`, to which it is added."""
+        table = found[0].table
+        is_free = not any(node.alias for node in nodes) and table.name not in taken and name not in self._bare
+        taken.add(table.name)
+        renames = {old: table.column_by_id(number).name for each in found for number, old in each.reference.columns}
+        for column in [column for column in self._columns if column.table == name and not column.is_star]:
+            _rename(column, table.name if is_free else name, renames.get(column.name, column.name))
+        for node in nodes:
+            self._put_name(node, table, alias=None if is_free else name)
 
     def _table_of(self, reference: ViewReference) -> TableDescriptor | None:
         return self._names.catalog.table_by_id(reference.table_id)
@@ -180,21 +191,25 @@ def _rename_everywhere(tree: exp.Expr, old: str, table: TableDescriptor) -> None
 def _column_names(write: exp.Expr, alias: str) -> Iterator[exp.Identifier]:
     """Yield the names of the written table's columns in a statement."""
     for part in find_all(write, exp.Insert, exp.Update, exp.OnConflict):
-        if part.find_ancestor(exp.CTE) is not write.find_ancestor(exp.CTE):
-            continue
-        if isinstance(part, exp.Insert):
-            listed = part.this.expressions if isinstance(part.this, exp.Schema | exp.Tuple) else []
-        else:
-            sides = [each.this for each in part.expressions]
-            listed = [item for side in sides for item in (side.expressions if isinstance(side, exp.Tuple) else [side])]
-        yield from [first for item in listed if (first := item.find(exp.Identifier, bfs=False)) is not None]
-        for key in filter(None, [*(part.args.get("conflict_keys") or ()), part.args.get("index_predicate")]):
-            yield from [column.this for column in find_all(key, exp.Column)]
+        if part.find_ancestor(exp.CTE) is write.find_ancestor(exp.CTE):
+            yield from _unqualified_names(part)
     returning, others = write.args.get("returning"), {each.alias_or_name for each in find_all(write, exp.Table, exp.Subquery)}
     versions = {returning.text(word) or word for word in ROW_VERSIONS} - others if returning else set()
     for column in find_all(write, exp.Column):
         if column.table in (alias, "excluded", *versions) and not column.is_star and _owner(column) is write and not _is_assigned(column):
             yield column.this
+
+
+def _unqualified_names(part: exp.Expr) -> Iterator[exp.Identifier]:
+    """Yield the names of columns in the list of an INSERT, on the left of SET, and in the target of ON CONFLICT."""
+    if isinstance(part, exp.Insert):
+        listed = part.this.expressions if isinstance(part.this, exp.Schema | exp.Tuple) else []
+    else:
+        sides = [each.this for each in part.expressions]
+        listed = [item for side in sides for item in (side.expressions if isinstance(side, exp.Tuple) else [side])]
+    yield from [first for item in listed if (first := item.find(exp.Identifier, bfs=False)) is not None]
+    for key in filter(None, [*(part.args.get("conflict_keys") or ()), part.args.get("index_predicate")]):
+        yield from [column.this for column in find_all(key, exp.Column)]
 
 
 def _owner(column: exp.Column) -> exp.Expr | None:
