@@ -35,11 +35,15 @@ from tests.house_rules.prose import (
     the_top_level_is_complete,
 )
 from tests.house_rules.readability import (
+    BRANCHES_MAX,
+    DENSE_BRANCHES,
+    DENSE_FUNCTIONS_MAX,
     FUNCTION_LINES_MAX,
     MODULE_LINES_MAX,
     OVERSIZED,
     everything_public_has_a_docstring,
     files_are_short,
+    functions_have_few_branches,
     names_say_something,
 )
 from tests.house_rules.tasks import errors_are_caught_by_name, jobs_work_through_their_claims, no_event_loop_sleeps, pauses_read_snapshots
@@ -148,6 +152,7 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (cores_have_no_clock, "dsdb/raft/a.py", "import random\nx = random.random()", 3),
     (files_are_short, "sql/a.py", "x = 1\n" * MODULE_LINES_MAX, 1),
     (files_are_short, "sql/a.py", "def f():\n" + "    x = 1\n" * FUNCTION_LINES_MAX, 2),
+    (functions_have_few_branches, "sql/a.py", "def f():\n" + "    if a: b()\n" * (BRANCHES_MAX + 1), 2),
     (everything_public_has_a_docstring, "dsdb/kv/a.py", "class A:\n    pass", 2),
     (everything_public_has_a_docstring, "dsdb/kv/a.py", "class _A:\n    pass\nclass B:\n    '''B.'''\n    def f(self): ...", 6),
     (everything_public_has_a_docstring, "dsdb/kv/a.py", "async def f(): ...", 2),
@@ -261,6 +266,35 @@ def test_the_table_in_the_docstring_of_a_folder_lists_its_entries(tmp_path: Path
 def test_the_driver_may_import_a_node_inside_a_function(tmp_path: Path) -> None:
     tree = plant(tmp_path, "dsdb/driver/a.py", "def f():\n    from dsdb.node import embedded\n    return embedded")
     assert not list(imports_go_down(tree))
+
+
+EVERY_BRANCH = """
+async def f():
+    if a or b and c: pass
+    elif d: pass
+    for x in y: pass
+    async for x in y: pass
+    while a: pass
+    try: pass
+    except A: pass
+    match a:
+        case 1: pass
+        case _: pass
+    def inner(): return lambda: a if b else [x for x in y if x for z in x]
+"""
+
+
+def test_every_kind_of_branch_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.house_rules.readability.BRANCHES_MAX", 0)
+    faults = functions_have_few_branches(plant(tmp_path, "sql/a.py", EVERY_BRANCH))
+    assert [fault.what for fault in faults] == ["f has 14 branches of at most 0"]
+
+
+@pytest.mark.parametrize(("count", "faults"), [(DENSE_FUNCTIONS_MAX, 0), (DENSE_FUNCTIONS_MAX + 1, DENSE_FUNCTIONS_MAX + 1)])
+def test_only_so_many_functions_are_dense(tmp_path: Path, count: int, faults: int) -> None:
+    plain = "def f():\n" + "    if a: b()\n" * DENSE_BRANCHES
+    tree = plant(tmp_path, "sql/a.py", plain + (plain + "    if a: b()\n") * count)
+    assert len(list(functions_have_few_branches(tree))) == faults
 
 
 def test_exceptions_to_lengths_may_only_shrink(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

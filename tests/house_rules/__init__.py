@@ -4,7 +4,7 @@
     layers        which folder may import which
     imports       spelling, libraries, deferred names, and no import of a test
     compiler      what each stage of the SQL compiler may read
-    readability   sizes, names and docstrings
+    readability   sizes, branches, names and docstrings
     characters    ASCII, Unicode and regular expressions
     determinism   no clock in a core, and no order from a set
     tasks         handlers, sleeps, engine snapshots and the claims of jobs
@@ -37,7 +37,12 @@ from tests.house_rules.prose import (
     text_is_finished,
     the_top_level_is_complete,
 )
-from tests.house_rules.readability import everything_public_has_a_docstring, files_are_short, names_say_something
+from tests.house_rules.readability import (
+    everything_public_has_a_docstring,
+    files_are_short,
+    functions_have_few_branches,
+    names_say_something,
+)
 from tests.house_rules.tasks import errors_are_caught_by_name, jobs_work_through_their_claims, no_event_loop_sleeps, pauses_read_snapshots
 from tests.house_rules.tree import Rule
 
@@ -55,6 +60,7 @@ RULES: tuple[Rule, ...] = (
     types_are_asked_not_named,
     cores_have_no_clock,
     files_are_short,
+    functions_have_few_branches,
     everything_public_has_a_docstring,
     names_say_something,
     nothing_is_pickled,
