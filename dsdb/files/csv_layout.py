@@ -240,7 +240,7 @@ def _check_header(name: str, rows: Sequence[Row], known: Sequence[str]) -> None:
         if (below := _known_header_below(rows, known)) is not None:
             raise _no_header(where, f"{shown!r} is no header of the table, but line {below.line} is", below.line - 1)
         return
-    _check_names_all_columns(rows, where, shown)
+    _refuse_title_row(rows, where, shown)
     if _are_data(names):
         hint = "Give HEADER false (--no-header) if rows begin there, else name the columns by letters."
         raise DataError(f"{where}: {shown!r} looks like a row, and not like a header", sqlstate="22P04", hint=hint)
@@ -254,7 +254,7 @@ def _known_header_below(rows: Sequence[Row], known: Sequence[str]) -> Row | None
     return next((row for row in rows[1:_TITLE_ROWS_MAX] if folded.issuperset(one.lower() for one in row.names)), None)
 
 
-def _check_names_all_columns(rows: Sequence[Row], where: str, shown: str) -> None:
+def _refuse_title_row(rows: Sequence[Row], where: str, shown: str) -> None:
     """Raise DataError if the first row leaves columns without a name, and is likely to be a title.  where, shown: its place and text."""
     names = rows[0].names
     width = Counter(len(row.fields) for row in rows[1:] or rows).most_common(1)[0][0]

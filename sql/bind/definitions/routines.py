@@ -107,7 +107,7 @@ def _routines_by_signature(name: ObjectName, known: Sequence[RoutineDescriptor],
 
 
 def _check_found(name: ObjectName, types: Sequence[SqlType], found: Sequence[RoutineDescriptor]) -> None:
-    """Check that a routine has a signature, and that a single one is of the named kind."""
+    """Raise if no routine has these argument types, or if the only one is not of the kind that the statement names."""
     noun = "function" if name.kind == "ROUTINE" else name.kind.lower()
     shown = f"{name}({', '.join(map(str, types)) or '*' * (name.kind == 'AGGREGATE')})"
     if not found:

@@ -76,7 +76,10 @@ def with_options(old: SequenceDescriptor, options: SequenceOptions, *, is_new: b
 
 
 def _bounds(old: SequenceDescriptor, options: SequenceOptions, data_type: str, *, is_ascending: bool, is_new: bool) -> tuple[int, int]:
-    """Return MINVALUE and MAXVALUE: the given ones, else the old ones, else the defaults.  One at the end of the old type moves."""
+    """Return MINVALUE and MAXVALUE.  Raises InvalidParameterError.
+
+    A bound that the statement does not mention stays, or moves with the type if it was at the type's end.
+    """
     limit, old_limit = _LIMITS[data_type], _LIMITS[old.data_type]
     least, most = (1, limit - 1) if is_ascending else (-limit, -1)
     if isinstance(options.minimum, int):

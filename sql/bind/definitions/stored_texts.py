@@ -167,7 +167,7 @@ def _with_stars_last(nodes: Sequence[exp.Expr], notes: Notes) -> list[tuple[int,
 
 
 def _resolve_literal(node: exp.Expr, types: set[SqlType], names: Names, now: int | None, *, only_enums: bool) -> bool:
-    """Give a string the type that the binder has chosen, if it has chosen only one.  Tell whether the node is such a string."""
+    """Give a string its only noted type, or else cast N'…' to bpchar.  Tell whether the node needs no further step."""
     if node.is_string and len(types) == 1:
         [type_] = types
         if not only_enums or (type_.element or type_).labels is not None:

@@ -138,7 +138,7 @@ def _without_modifiers(node: exp.Expr, arguments: list[exp.Expr]) -> tuple[list[
 
 
 def _counts_rows(node: exp.Expr, name: str, arguments: list[exp.Expr], binder: Binder, *, is_distinct: bool) -> bool:
-    """Tell whether a call is count(*) or means the same.  Raises SqlErrors for a misplaced or missing `*`."""
+    """Tell whether a call is count(*), or count(ROW(…)), whose fields this binds.  Raises SqlErrors, also for a misplaced `*`."""
     is_plain_count = name == "count" and not is_distinct
     if len(arguments) == 1 and isinstance(arguments[0], exp.Star):
         if not is_plain_count:

@@ -301,10 +301,10 @@ def _attach_index(statement: AlterPartitions, binder: StatementBinder, editor: C
     if above.is_constraint and not (index.is_constraint or index is table.primary):
         raise InvalidObjectDefinitionError(refused, detail=f'Index "{above.name}" belongs to a constraint, and "{index.name}" does not.')
     editor.put(with_index(table, index, parent_index=above.name))
-    _validate_parent_indexes(table, above.name, editor)
+    _mark_parent_indexes_valid(table, above.name, editor)
 
 
-def _validate_parent_indexes(table: TableDescriptor, name: str, editor: CatalogEditor) -> None:
+def _mark_parent_indexes_valid(table: TableDescriptor, name: str, editor: CatalogEditor) -> None:
     """Mark an index of a table's parent as valid if all partitions have theirs, and so on up to the root."""
     for each in editor.catalog.ancestors(table.table_id):
         waiting = next((own for own in each.indexes if own.name == name and not own.is_valid), None)

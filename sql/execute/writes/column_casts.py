@@ -152,7 +152,7 @@ def cast_unchanged(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array
     is_text = (given.is_text and given.name is not TypeName.CHAR) or given.name is TypeName.UNKNOWN
     try:
         if is_text and wanted.name in (TypeName.TEXT, TypeName.VARCHAR):
-            return array if wanted.length is None or _are_at_most(array, wanted.length) else None
+            return array if wanted.length is None or _fit_length(array, wanted.length) else None
         if given == wanted and wanted.name is not TypeName.CHAR:
             return array
         if given.is_array and vector_type(wanted):
@@ -162,7 +162,7 @@ def cast_unchanged(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array
         return None
 
 
-def _are_at_most(texts: pa.Array, characters: int) -> bool:
+def _fit_length(texts: pa.Array, characters: int) -> bool:
     # A text has at most as many characters as bytes, which are faster to count.
     return any((pc.max(count(texts)).as_py() or 0) <= characters for count in (pc.binary_length, pc.utf8_length))
 

@@ -261,7 +261,7 @@ class Selectivity:
         return counted or (self._equal_share if has_lower and has_upper else OTHER_SHARE)
 
     def _by_distribution(self, constraints: Sequence[Constraint]) -> float | None:
-        """Return that share by the column's common values and histogram; None if these or the operands are unknown."""
+        """Return the share of rows that meet constraints on a column, by its distribution; None if that or an operand is unknown."""
         first, statistics = constraints[0], self._statistics
         column = self._table.columns[first.position]
         if statistics is None or statistics.column(column.column_id) is None:

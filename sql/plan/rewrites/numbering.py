@@ -71,7 +71,7 @@ def _first_rows(select: Select, window: Scalar, count: Scalar, context: Context)
     order = window.over.order
     if not all(_numbers_all_rows(each, order) for each in window_calls(*select.results)):
         return None
-    if has_query(window) or has_volatile(select) or has_effects(select) or not _can_be_limit(count, context):
+    if has_query(window) or has_volatile(select) or has_effects(select) or not _assume_small_limit(count, context):
         return None
     if window.name != "row_number":
         return _up_to_last_peer(select, order, count, context, is_dense=window.name == "dense_rank")
@@ -87,7 +87,7 @@ def _numbers_all_rows(window: AggregateCall, order: Sequence[SortKey]) -> bool:
     return window.name in _NUMBERING and over is not None and not over.partition and _are_one_order(over.order, order)
 
 
-def _can_be_limit(count: Scalar, context: Context) -> bool:
+def _assume_small_limit(count: Scalar, context: Context) -> bool:
     """Tell whether a count is a valid LIMIT of at most ROWS_MAX in this run, and assume the same of later runs."""
     if not context.knows(count):
         return False

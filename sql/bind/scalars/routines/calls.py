@@ -119,7 +119,7 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
         return list(node.expressions) if modified is not None or is_aggregate_name(parts[-1]) else found
     if modified is None or found.call.routine.aggregate is not None:
         return found
-    raise _no_aggregate_error(parts[-1], modified, position_of(node))
+    raise _not_an_aggregate_error(parts[-1], modified, position_of(node))
 
 
 def _may_name_built_in(parts: Sequence[str], routines: Sequence[RoutineDescriptor]) -> bool:
@@ -132,7 +132,7 @@ def _may_name_built_in(parts: Sequence[str], routines: Sequence[RoutineDescripto
     return parts[-1] in CITEXT_FUNCTIONS and not routines
 
 
-def _no_aggregate_error(name: str, modifier: exp.Expr, position: int | None) -> SqlError:
+def _not_an_aggregate_error(name: str, modifier: exp.Expr, position: int | None) -> SqlError:
     words = f"{name}(*)" if isinstance(modifier, exp.Star) else "ORDER BY" if isinstance(modifier, exp.Order) else "DISTINCT"
     return WrongObjectTypeError(f"{words} specified, but {name} is not an aggregate function", position=position)
 
