@@ -72,11 +72,11 @@ def import_without_collections(name: str) -> ModuleType:
 @functools.cache
 def defer_imports() -> None:
     """Make the modules that are imported from now on defer what they can."""
-    from dsdb.low_level import Optimisation, is_usable  # here, because `dsdb --help` does not need it
+    from dsdb.low_level import Optimisation, is_allowed  # here, because `dsdb --help` does not need it
 
     global _is_deferring
     # An archive or a frozen program has finders of its own.
-    _is_deferring = is_usable(Optimisation.DEFERRED_IMPORTS, lambda: __file__.endswith(".py") and os.path.isfile(__file__))
+    _is_deferring = is_allowed(Optimisation.DEFERRED_IMPORTS) and __file__.endswith(".py") and os.path.isfile(__file__)
     if _is_deferring:
         for name, module in sys.modules.copy().items():
             if name.partition(".")[0] == "dsdb":

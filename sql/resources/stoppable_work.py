@@ -36,7 +36,7 @@ _UNSAFE_MODULES = (
 )
 """Modules whose code changes shared state in several steps."""
 _CAN_INTERRUPT = is_usable(Optimisation.THREAD_INTERRUPTS, lambda: ctypes.pythonapi.PyThreadState_SetAsyncExc)
-"""Otherwise a function that has begun runs to its end, and its statement does not wait for it."""
+"""Otherwise a function that has begun runs to its end, and keeps its worker thread until then."""
 _reading_frames = threading.Lock()
 
 
