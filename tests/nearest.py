@@ -2,8 +2,9 @@
 
     python -m tests.nearest [COMMIT]
 
-A changed test is near itself.  For any other Python file, the nearest tests are those named after it in the folder of `tests` that
-mirrors its own.  If there are none, they are all tests directly in that folder, or in the closest folder above it that has any.
+A changed test or golden script of statements is near itself.  For any other Python file, the nearest tests are those named after it in
+the folder of `tests` that mirrors its own.  If there are none, they are all tests directly in that folder, or in the closest folder
+above it that has any.
 """
 
 import argparse
@@ -15,6 +16,7 @@ ROOT = Path(__file__).resolve().parent.parent
 TESTS = PurePosixPath("tests")
 MIRRORS = {"dsdb": TESTS, "sql": TESTS / "sql", "storage": TESTS / "storage", "bench": TESTS / "bench", "tests": TESTS}
 """The folder of tests for each top-level folder of code."""
+SCRIPTS, SCRIPT_TEST = TESTS / "sql" / "scripts", "tests/sql/test_statement_scripts.py::test_script[{}]"
 
 
 def changed_files(root: Path, commit: str) -> list[str]:
@@ -24,8 +26,11 @@ def changed_files(root: Path, commit: str) -> list[str]:
 
 
 def nearest_tests(root: Path, changed: Iterable[str]) -> list[str]:
-    """Return the test files nearest to the changed files, sorted, as paths from the root."""
-    return sorted({test.relative_to(root).as_posix() for name in changed for test in _nearest_to(root, PurePosixPath(name))})
+    """Return the tests nearest to the changed files, sorted, as arguments for pytest in the root."""
+    files = list(map(PurePosixPath, changed))
+    tests = {test.relative_to(root).as_posix() for file in files for test in _nearest_to(root, file)}
+    scripts = [file for file in files if file.parent == SCRIPTS and file.suffix == ".sql" and (root / file).exists()]
+    return sorted(tests.union(SCRIPT_TEST.format(script.stem) for script in scripts))
 
 
 def _nearest_to(root: Path, file: PurePosixPath) -> list[Path]:

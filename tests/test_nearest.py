@@ -9,11 +9,12 @@ from tests.nearest import changed_files, nearest_tests
 
 LOG, LOG_LIMITS, DIALOG = "tests/raft/test_log.py", "tests/raft/test_log_limits.py", "tests/raft/test_dialog.py"
 BINDER, SCRIPTS, HOUSE = "tests/sql/bind/test_binder.py", "tests/sql/test_scripts.py", "tests/test_house.py"
+GOLDEN = "tests/sql/scripts/sums.sql"
 
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    for name in (LOG, LOG_LIMITS, DIALOG, BINDER, SCRIPTS, HOUSE):
+    for name in (LOG, LOG_LIMITS, DIALOG, BINDER, SCRIPTS, HOUSE, GOLDEN):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
     return tmp_path
@@ -28,6 +29,7 @@ def root(tmp_path: Path) -> Path:
         (["sql/cursors/fetch.py"], [SCRIPTS]),
         ([DIALOG, "tests/raft/test_deleted.py"], [DIALOG]),
         (["tests/sql/bind/small_database.py"], [BINDER]),
+        ([GOLDEN, "tests/sql/scripts/deleted.sql"], ["tests/sql/test_statement_scripts.py::test_script[sums]"]),
         (["dsdb/errors.py", "docs/index.md", "Makefile"], []),
     ],
 )

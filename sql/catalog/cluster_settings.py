@@ -6,7 +6,7 @@ Invariants:
 - A setting takes effect on running nodes.  Anything that needs a restart is an option of `dsdb start` instead.
 - A value is one number: seconds, bytes, a count, or the position of a word in a list.
 
-Not here: applying settings (`dsdb.node.cluster`), and session settings (`session.state`).
+Not here: applying settings (`dsdb.node.cluster`), and session settings (`session.settings`).
 """
 
 import difflib

@@ -454,7 +454,7 @@ class JobInfo(msgspec.Struct, frozen=True, kw_only=True):
     """A background job, or an import.  Imports stay listed for some time after their end."""
 
     kind: str
-    """replicas, lease, split, drain, decommission, drop, import, backup, restore, ttl or task.
+    """For example replicas, lease, split, drain, decommission, drop, import, backup, restore, ttl or task.
 
     A task is a background task that has failed `done` times, the last time at started_us.
     """
@@ -467,7 +467,7 @@ class JobInfo(msgspec.Struct, frozen=True, kw_only=True):
     """Work still to do, in `unit`."""
     unit: str | None
     job_id: int | None = None
-    """Only imports have one."""
+    """Set if a statement can name the job, as CANCEL JOB does."""
     state: str = "running"
     """Of an import: running, committing, succeeded, failed, cancelled or unknown; interrupted for one in parts (`staged_import`)."""
     done: int | None = None

@@ -9,6 +9,7 @@ import pytest
 
 import dsdb
 from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.newer_names import YIELDING_FUNCTIONS
 from dsdb.storage import formats
 
 STORE = Path(__file__).parent / "expressions" / "store.tar.xz"
@@ -61,6 +62,12 @@ def test_a_new_function_declares_the_version_that_is_not_released_yet() -> None:
     # Names in capitals are the binder's own, and never stored.
     released = [each for each in OVERLOADS.values() if each.since < formats.CLUSTER and not each.name[0].isupper()]
     assert len(released) == 1720, f"give a new function or operator since={formats.CLUSTER}"
+
+
+def test_a_new_function_leaves_the_calls_to_a_users_function_of_its_name() -> None:
+    released = {each.name for each in OVERLOADS.values() if each.since < formats.CLUSTER}
+    new = {each.name for each in OVERLOADS.values() if each.name[0].islower()} - released
+    assert new <= YIELDING_FUNCTIONS, "add the new names to YIELDING_FUNCTIONS"
 
 
 def test_a_type_keeps_its_meaning_when_a_built_in_one_takes_its_name() -> None:

@@ -5,7 +5,7 @@ A value is stored as `pg_settings.setting` has it: a number in the setting's uni
 Invariants:
 - A setting that dsdb lacks takes only values that promise no more than dsdb does, or that only tune PostgreSQL.
 
-Not here: a session's values (`session_state`), and the rights to change `role` (`commands.settings`).
+Not here: a session's values (`values`), and the rights to change `role` (`commands.settings`).
 """
 
 import math
