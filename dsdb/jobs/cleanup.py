@@ -3,14 +3,16 @@
     DROP, TRUNCATE ─▶ garbage row in the catalogue ─ no reader left ─▶ every range: raise the threshold, clear ─▶ delete the row
 
 It also ends resumable imports whose client has not continued for IMPORT_AGE_S, and drops the temporary tables of sessions whose node was
-killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch`,
-`unused_layouts` and `version_tokens` too.  Every node removes the plans, codecs and rows of dropped tables from its caches.
+killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It removes the version tokens
+(`dsdb.sql.session.commands.row_versions`) of deleted rows, and runs `slot_watch` and `unused_layouts`.  Every node removes the plans,
+codecs and rows of dropped tables from its caches.
 
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older
   timestamp gets an error, never an incomplete result.
 - Rows stay while a transaction or a job may still read them.  `version_holds` chooses the threshold, which other tables of the range share.
 - Clearing is idempotent.  The next leader of the system range starts again with the garbage rows that are left.
+- The transaction that deletes a token has read that its row is absent.  So it conflicts with one that inserts the row again.
 
 Not here: giving the disk back (`dsdb.store.maintenance.disk_reclaim`).
 """
@@ -26,7 +28,6 @@ from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.slot_watch import SlotWatch
 from dsdb.jobs.unused_layouts import UnusedLayouts
 from dsdb.jobs.version_holds import VersionHolds
-from dsdb.jobs.version_tokens import SWEEP_INTERVAL_S, sweep_tokens
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
@@ -37,12 +38,14 @@ from dsdb.sql.catalog.catalog import Catalog, IndexGarbage
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.transactions import PortError
-from dsdb.storage.keys import Span, index_prefix, prefix_span, system_key
+from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.storage.keys import Span, index_prefix, prefix_span, system_key, token_key
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 from dsdb.txn import TransactionFactory
 
 with deferrable_imports():
+    from dsdb.sql.history.table_changes import stored_pages
     from dsdb.sql.rows.staged_import import delete_import, staged_imports
 
 log = logging.getLogger("dsdb.jobs")
@@ -51,6 +54,8 @@ IMPORT_AGE_S = 86_400.0
 """How long a resumable import waits for its client."""
 INTERVAL_S = 20.0
 """Time between two checks for dropped tables."""
+SWEEP_INTERVAL_S = 6 * 3_600.0
+"""Time between two sweeps of the tokens of all tables.  Each costs a request for a table without tokens."""
 BATCH_INDEXES = 64
 """Garbage rows that one transaction deletes."""
 
@@ -200,3 +205,14 @@ class Cleanup:
             cleared = await self._router.send(piece.start, lambda _, r=range_id, p=piece: ClearSpanRequest(r, Span(*p)))  # type: ignore[misc]
             assert isinstance(cleared, ClearSpanReply)
         await sweep_tokens(self._transactions.begin, span.start)
+
+
+async def sweep_tokens(begin: Callable[[], Transaction], rows_prefix: bytes) -> None:
+    """Delete the version tokens of a primary index whose rows no longer exist.  Raises PortError."""
+    prefix = token_key(rows_prefix)
+    async for page in stored_pages(prefix, begin):
+        txn = begin()
+        for (key, _), row in zip(page, await txn.get([rows_prefix + key for key, _ in page], NO_LARGE_VALUES)):
+            if row is None:
+                txn.delete(prefix + key)
+        await txn.commit()

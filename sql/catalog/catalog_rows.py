@@ -54,8 +54,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.released.catalog_format import check_format, needed_format
-from dsdb.sql.catalog.released.nul_characters import decode_without_nul
-from dsdb.sql.catalog.released.replaced_columns import with_present_columns
+from dsdb.sql.catalog.released.mended_descriptors import decode_without_nul, with_present_columns
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS

@@ -12,7 +12,7 @@ from trio.testing import MockClock
 import dsdb
 from dsdb.env import Address
 from dsdb.jobs import Cleanup, cleanup
-from dsdb.jobs.version_tokens import sweep_tokens
+from dsdb.jobs.cleanup import sweep_tokens
 from dsdb.node import activity
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
@@ -22,12 +23,12 @@ from dsdb.sql.functions.formats import assignment_function, session_zone, text_p
 from dsdb.sql.functions.json.to_rows import json_reader
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, arrow_type
-from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
 from dsdb.sql.types.builtin.numeric import NanError, with_nan
 from dsdb.sql.types.builtin.vectors import vector_type
+from dsdb.sql.types.bulk_parsing import parse_in_bulk
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.times.clock import read_by_clock
-from dsdb.sql.types.times.time_zone import UTC
+from dsdb.sql.types.times.time_zone import UTC, TimeZone
 from dsdb.sql.types.vector_arrays import from_lists
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow
@@ -40,6 +41,8 @@ PIECE_ROWS = 8_192
 """Values that are cast together.  Making a Python object for each keeps the interpreter's lock."""
 SMALL_BYTES = 4 << 10
 """A batch up to this size is converted without a thread."""
+BULK_TEXTS_MIN = 64
+"""Fewer texts are parsed one by one, because the calls of Arrow cost more than they save."""
 
 
 def assignment(source: SqlType, column: ColumnDescriptor) -> Callable[[Any], Any]:
@@ -111,7 +114,7 @@ class ColumnConverter:
     def _cast(self, array: pa.Array, first_row: int) -> pa.Array:
         found = None
         if self._is_parsed and len(array) >= BULK_TEXTS_MIN:
-            found = parse_column(array, self._column.type.effective, self.zone, self._convert)
+            found = _parse_column(array, self._column.type.effective, self.zone, self._convert)
         return self._one_by_one(array, first_row) if found is None else found
 
     def convert_valid(self, array: pa.Array) -> tuple[pa.Array, list[int]]:
@@ -144,6 +147,28 @@ class ColumnConverter:
             raise of_row(error, first_row + len(converted), self._column.name) from None
         except ValueRangeError as error:
             raise InvalidDataError(f'column "{self._column.name}": {error}') from None
+
+
+def _parse_column(texts: pa.Array, type_: SqlType, zone: TimeZone, parse: Callable[[str], Datum]) -> pa.Array | None:
+    """Return the values that `parse` gives, in the type's Arrow form.  Return None if one fails: the caller then finds its row.
+
+        texts ─┬ common spellings ─▶ fast path (`bulk_parsing`) ──┬─▶ values
+               └ others ─▶ each distinct one by the type's parser ┘
+
+    zone: the one in which `parse` reads a TIMESTAMPTZ.
+    """
+    common = None if row_arrow.has_nul(texts) else parse_in_bulk(texts, type_, zone)
+    if common is not None and common.null_count == texts.null_count:
+        return common
+    others = (texts if common is None else pc.if_else(common.is_null(), texts, pa.scalar(None, texts.type))).dictionary_encode()
+    try:
+        values = row_arrow.datums_to_arrow(layout_column(0, type_), list(map(parse, others.dictionary.to_pylist())))
+    except (SqlError, ValueRangeError):
+        return None
+    if common is None:
+        return values.take(others.indices)
+    places = pc.coalesce(pc.add(others.indices.cast(pa.int64()), len(common)), pa.array(np.arange(len(common))))
+    return pa.concat_arrays([common, values]).take(places)
 
 
 def cast_unchanged(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array | None:

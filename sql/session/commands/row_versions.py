@@ -10,7 +10,7 @@ Invariants:
 - A token counts only for the version with its own commit timestamp.  So writers that do not ask for xmin need not know of tokens.
 - A transaction has one token for all its rows, and writes it only beside a row that it has written.
 
-Not here: removing the tokens of deleted rows (`dsdb.jobs.version_tokens`).
+Not here: removing the tokens of deleted rows (`dsdb.jobs.cleanup`).
 """
 
 from dsdb.sql.errors import FeatureNotSupportedError

@@ -1,15 +1,41 @@
-"""Mends the tables in which version 86c58855 gave a column a new id, by ALTER COLUMN … TYPE, and left the old one in policies and grants.
+"""Mends the faulty descriptors that released versions stored, whenever the catalogue reads them.
+
+A name could have a NUL character, for instance that of an imported column.  No text value can hold such a name, so the system tables and
+dumps would fail.  Each NUL is read as the sign ␀.
+
+Version 86c58855 gave a column a new id by ALTER COLUMN … TYPE, and left the old one in policies and grants.
 
 Invariants:
 - No role gains access: a policy whose column cannot be found allows no row, and a grant on an unknown column is dropped.
 """
+
+from collections.abc import Callable
+from typing import Any, TypeVar
 
 import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 
+T = TypeVar("T")
+_NUL_SIGN = "\u2400"
 _replace = msgspec.structs.replace
+
+
+def decode_without_nul(decode: Callable[[bytes], T], stored: bytes) -> T:
+    """Decode MessagePack, with another sign for each NUL in its strings.  Raises msgspec.DecodeError."""
+    found = decode(stored)
+    if b"\\u0000" not in msgspec.json.encode(found):
+        return found
+    return decode(msgspec.msgpack.encode(_without_nul(msgspec.msgpack.decode(stored))))
+
+
+def _without_nul(value: Any) -> Any:
+    if isinstance(value, str):
+        return value.replace("\0", _NUL_SIGN)
+    if isinstance(value, dict):
+        return {_without_nul(key): _without_nul(item) for key, item in value.items()}
+    return [_without_nul(item) for item in value] if isinstance(value, list) else value
 
 
 def with_present_columns(table: TableDescriptor) -> TableDescriptor:
