@@ -29,6 +29,7 @@ import trio
 from dsdb.env import standstill
 from dsdb.env.beats import BEAT_S, beat_after, sleep_until
 from dsdb.env.standstill import LOOK_S, SERVING, SIGNAL_S, STARTING, Standstill
+from dsdb.low_level import frames_of_thread
 
 log = logging.getLogger("dsdb.node")
 
@@ -173,14 +174,13 @@ def _stop_guard(guard: "subprocess.Popen[bytes]") -> None:
 
 def _place_of(thread: int) -> str:
     """Name the innermost functions of dsdb that the loop runs; none if it only waits."""
-    frame = sys._current_frames().get(thread)
-    frames = (
-        [] if frame is None else [(each.f_globals.get("__name__", ""), each.f_code.co_qualname) for each, _ in traceback.walk_stack(frame)]
-    )
-    own = takewhile(lambda each: each[0] not in _LOOPS, frames)
+    with frames_of_thread(thread) as frames:
+        places = [(each.f_globals.get("__name__", ""), each.f_code.co_qualname) for each in frames]
+    own = takewhile(lambda each: each[0] not in _LOOPS, places)
     return ", called by ".join([f"{module}.{name}" for module, name in own if module.startswith("dsdb.")][:PLACE_FRAMES])
 
 
 def _stack_of(thread: int) -> str:
-    frame = sys._current_frames().get(thread)
-    return "" if frame is None else "".join(traceback.format_stack(frame)).rstrip()
+    with frames_of_thread(thread) as frames:
+        lines = [(each, each.f_lineno) for each in reversed(frames)]
+    return "".join(traceback.StackSummary.extract(iter(lines)).format()).rstrip()

@@ -10,14 +10,11 @@ Invariants:
 """
 
 import ctypes
-import gc
-import sys
 import threading
 from collections.abc import Callable
-from types import FrameType
 from typing import TypeVar
 
-from dsdb.low_level import Optimisation, is_usable
+from dsdb.low_level import Optimisation, frames_of_thread, is_usable
 
 T = TypeVar("T")
 
@@ -37,7 +34,6 @@ _UNSAFE_MODULES = (
 """Modules whose code changes shared state in several steps."""
 _CAN_INTERRUPT = is_usable(Optimisation.THREAD_INTERRUPTS, lambda: ctypes.pythonapi.PyThreadState_SetAsyncExc)
 """Otherwise a function that has begun runs to its end, and keeps its worker thread until then."""
-_reading_frames = threading.Lock()
 
 
 class WorkStopped(BaseException):
@@ -82,25 +78,12 @@ class StoppableWork:
 
     def _interrupt(self) -> bool:
         """Raise the exception in the thread if that is safe.  Return whether the function still runs."""
-        with self._lock:
-            frame, is_safe = _innermost_frame(self._thread or 0), True
-            while frame is not None and not (frame.f_code is StoppableWork._call.__code__ and frame.f_locals.get("self") is self):
+        with self._lock, frames_of_thread(self._thread or 0) as frames:
+            is_safe = True
+            for frame in frames:
+                if frame.f_code is StoppableWork._call.__code__ and frame.f_locals.get("self") is self:
+                    if is_safe:
+                        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread or 0), ctypes.py_object(WorkStopped))
+                    return True
                 is_safe &= frame.f_code.co_name != "__del__" and not frame.f_globals.get("__name__", "").startswith(_UNSAFE_MODULES)
-                frame = frame.f_back
-            if frame is not None and is_safe:
-                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread or 0), ctypes.py_object(WorkStopped))
-            return frame is not None
-
-
-def _innermost_frame(thread: int) -> FrameType | None:
-    if sys.version_info >= (3, 12):
-        return sys._current_frames().get(thread)
-    # Python 3.11 reads the frames under a lock, and can deadlock if the garbage collector runs meanwhile.
-    with _reading_frames:
-        collects = gc.isenabled()
-        gc.disable()
-        try:
-            return sys._current_frames().get(thread)
-        finally:
-            if collects:
-                gc.enable()
+            return False
