@@ -66,11 +66,12 @@ class StoppableWork:
             raise WorkStopped
         return function()
 
-    def stop(self) -> None:
-        """Make the function end soon, or never begin.  Return at once."""
+    def stop(self) -> bool:
+        """Make the function end soon, or never begin.  Return without waiting: False if a function that has begun runs to its end."""
         was_stopped, self._is_stopped = self._is_stopped, True
         if _CAN_INTERRUPT and self._thread is not None and not was_stopped:
             threading.Thread(target=self._insist, name="dsdb-stop-work", daemon=True).start()
+        return _CAN_INTERRUPT
 
     def _insist(self) -> None:
         while self._interrupt():

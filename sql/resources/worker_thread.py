@@ -36,6 +36,8 @@ SYNCHRONOUS_CHARS_MAX = 1_024
 """Longer texts are parsed, planned and printed in a worker thread.  At worst a character takes some 40 µs."""
 THREADS_MAX = 6
 """Threads of one event loop for each kind of work.  They share the GIL, so more would only begin earlier, not end earlier."""
+ABANDONED_MAX = 24
+"""Further threads for each kind of work, whose statements were cancelled, but which cannot be interrupted."""
 
 _NESTED = frozenset({tuple, list, ShapedArray})
 _is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
@@ -123,6 +125,29 @@ def encode_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwar
     return _run("results", partial(work, *arguments, **options))
 
 
+class _ThreadSlot:
+    """The limiter of one call, which trio holds until the thread ends.  An abandoned thread makes room for another one."""
+
+    def __init__(self, limiter: trio.CapacityLimiter) -> None:
+        self._limiter = limiter
+        self._is_held = self._is_abandoned = False
+
+    async def acquire_on_behalf_of(self, borrower: object) -> None:
+        await self._limiter.acquire_on_behalf_of(borrower)
+        self._is_held = True
+
+    def abandon(self) -> None:
+        if self._is_held and self._limiter.total_tokens < THREADS_MAX + ABANDONED_MAX:
+            self._is_abandoned = True
+            self._limiter.total_tokens += 1
+
+    def release_on_behalf_of(self, borrower: object) -> None:
+        if self._is_abandoned:
+            self._limiter.total_tokens -= 1
+        self._is_held = False
+        self._limiter.release_on_behalf_of(borrower)
+
+
 async def _run(kind: str, function: Callable[[], T]) -> T:
     if _is_threadless.get():
         return function()
@@ -130,9 +155,11 @@ async def _run(kind: str, function: Callable[[], T]) -> T:
         threads = _threads.get()
     except LookupError:
         _threads.set(threads := {each: trio.CapacityLimiter(THREADS_MAX) for each in ("texts", "values", "results")})
-    work, run = StoppableWork(), partial(trio.to_thread.run_sync, limiter=threads[kind], abandon_on_cancel=True)
+    slot: Any = _ThreadSlot(threads[kind])  # trio documents such limiters, but its annotations lack them
+    work, run = StoppableWork(), partial(trio.to_thread.run_sync, limiter=slot, abandon_on_cancel=True)
     try:
         return await in_turn(run, partial(work.run, function), holds_gil=True)
     except trio.Cancelled:
-        work.stop()
+        if not work.stop():
+            slot.abandon()
         raise

@@ -10,7 +10,7 @@ import trio
 import dsdb
 from dsdb.sql.functions.search import dictionaries, headlines
 from dsdb.sql.functions.search.conversion import to_tsvector
-from dsdb.sql.resources import worker_thread
+from dsdb.sql.resources import stoppable_work, worker_thread
 from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
 from dsdb.sql.resources.worker_thread import evaluate_in_thread, run_in_thread
 
@@ -82,6 +82,36 @@ def test_parsing_does_not_wait_for_long_work():
 
     trio.run(scenario)
     assert all(endless.ended.acquire(timeout=PATIENCE_S) for _ in endless.threads)
+
+
+def test_threads_that_cannot_be_interrupted_make_room_up_to_a_limit(monkeypatch):
+    monkeypatch.setattr(stoppable_work, "_CAN_INTERRUPT", False)
+    began, may_end = threading.Semaphore(0), threading.Event()
+
+    async def abandon(count):
+        for _ in range(count):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(evaluate_in_thread, lambda: began.release() or may_end.wait(2 * PATIENCE_S))
+                assert await trio.to_thread.run_sync(began.acquire, True, PATIENCE_S)
+                nursery.cancel_scope.cancel()
+
+    async def scenario():
+        await abandon(worker_thread.THREADS_MAX)
+        with trio.fail_after(PATIENCE_S):
+            assert await evaluate_in_thread(len, "text") == 4
+        await abandon(worker_thread.ABANDONED_MAX)
+        limiter = worker_thread._threads.get()["values"]
+        assert limiter.available_tokens == 0
+        may_end.set()
+        with trio.fail_after(PATIENCE_S):
+            while limiter.borrowed_tokens:  # noqa: ASYNC110 (a limiter has no event for this)
+                await trio.sleep(0.01)
+        assert limiter.total_tokens == worker_thread.THREADS_MAX
+
+    try:
+        trio.run(scenario)
+    finally:
+        may_end.set()
 
 
 def test_an_exception_never_arrives_after_the_work():
