@@ -4,6 +4,7 @@ import datetime as dt
 from collections.abc import Iterator
 from typing import Any
 
+import dask
 import pandas as pd
 import polars as pl
 import pyarrow as pa
@@ -113,6 +114,14 @@ def test_dask_has_the_same_types_in_all_partitions(connection: Connection) -> No
     assert lazy.dtypes.equals(whole.dtypes)
     assert (lazy[lazy.id > 3].id.sum() / lazy.id.sum()).compute(scheduler="sync") == 0.4
     assert lazy.shape[0].compute(scheduler="sync") == 4
+
+
+def test_dask_keeps_objects_without_a_change_of_its_settings(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    connection.scan_dask("SELECT 1 AS n")  # the imports of Dask may configure it
+    with monkeypatch.context() as patches:
+        patches.setattr(dask.config, "set", lambda *settings, **_: pytest.fail(f"the scan sets {settings}"))
+        lazy = connection.scan_dask("SELECT ARRAY[id] AS ids FROM t")
+    assert list(map(list, lazy.compute(scheduler="sync").ids)) == [[1], [2], [3], [4]]
 
 
 def test_dask_reads_rows_without_a_fixed_order_once(connection: Connection, received: list[pa.RecordBatch]) -> None:

@@ -21,7 +21,6 @@ PROMISED = {
     "resources.RLIMIT_NOFILE": "an embedded node raises the limit of open files",
     "resources.RLIMIT_OFILE": "the same limit",
     "pandas.io.sql.ADBCDatabase.read_query": "read_sql takes parameters and chunks on dsdb's connections",
-    "pandas.io.sql.ADBCDatabase.read_table": "an error on dsdb's connections has a hint",
     "pandas.io.sql.ADBCDatabase.to_sql": "it replaces a table of dsdb atomically",
     "percentile_lookup._lookup.pandas.Series": "describe() takes the nullable integers of scan_dask",
 }

@@ -16,7 +16,6 @@ import pyarrow as pa
 
 _HINTS = {
     "read_query": "Leave the option out, or use a connection of SQLAlchemy.",
-    "read_table": "With a query instead of the name of a table, chunksize works.  A connection of SQLAlchemy takes all options.",
     "to_sql": "Leave the option out: dsdb sends the rows in batches anyway.  A connection of SQLAlchemy takes all options.",
 }
 """For the options that pandas still refuses, by its method."""

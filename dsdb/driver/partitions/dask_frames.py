@@ -12,13 +12,11 @@ Invariants:
 
 import itertools
 import math
-import threading
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import dask
 import dask.dataframe as dd
 import pandas as pd
 import pyarrow as pa
@@ -36,9 +34,6 @@ JOINED_BYTES = 256 << 20
 """Batches are joined up to this size, because each conversion has a fixed cost."""
 COUNTING_THREADS = 4
 """So many partitions are counted concurrently, each by a connection of its own."""
-
-_configuring = threading.Lock()
-"""Held while a setting of Dask is changed, so that each thread restores the program's value."""
 
 
 class _Part:
@@ -85,10 +80,10 @@ def dask_frame(reader: Reader, partitions: Sequence[Descriptor]) -> Any:
     # Dask needs the first position of each partition and the last of all, so it gets no empty partition beside others.
     filled = [each for each in parts if each.positions]
     divisions = (*[each.positions[0] for each in filled], filled[-1].positions[-1]) if filled else None
-    # Otherwise Dask would turn every column of objects, such as decimals and lists, into texts.
-    with _configuring, dask.config.set({"dataframe.convert-string": False}):
-        frame = dd.from_map(_Part.read, filled or parts[:1], meta=empty, divisions=divisions, label="read-dsdb", enforce_metadata=False)
-    return _Scan(frame.expr)
+    frame = dd.from_map(_Part.read, filled or parts[:1], meta=empty, divisions=divisions, label="read-dsdb", enforce_metadata=False)
+    # Take only the read.  Dask adds a step that turns every column of objects, such as decimals and lists, into texts.
+    [read] = [step for step in frame.expr.walk() if not step.dependencies()]
+    return _Scan(read)
 
 
 def _parts(reader: Reader, partitions: Sequence[Descriptor]) -> list[_Part]:
