@@ -268,6 +268,9 @@ background: $(STAMP) ## small statements beside long work, and that work beside 
 stalls: $(STAMP) ## the places that hold the event loop or the interpreter's lock
 	$(RUN) bench.stalls $(ARGS)
 
+optimisations: $(STAMP) ## what each switch of DSDB_DISABLE gains; ARGS may name some
+	$(RUN) bench.optimisations $(ARGS)
+
 ranges: $(STAMP) ## the cost of very many ranges
 	$(RUN) bench.ranges $(ARGS)
 

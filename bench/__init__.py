@@ -10,6 +10,6 @@ __main__ ─▶ run ─▶ sides/*                   `make bench`: start dsdb an
 
 background ◀─ disturbances                   small statements beside long work
 ledger, stalls, scans                        what statements cost, and how long they hold the event loop
-shortcuts                                    what each shortcut of transactions gains
+shortcuts, optimisations                     what each shortcut of transactions and each low-level optimisation gains
 join, vectors                                what a new node costs others; the recall of the vector index
 """

@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 
 import dsdb
+from bench.optimisations.__main__ import describe, interval_of_median
+from bench.optimisations.cases import CASES
 from dsdb.low_level import VARIABLE, Optimisation, disabled, is_usable
 from dsdb.testing.cluster import Cluster
 from tests import forked
@@ -73,6 +75,13 @@ def test_the_page_lists_every_switch_and_every_module_with_ctypes():
     users = [path for path in sources if re.search(r"^ *(import|from) ctypes\b", path.read_text(), re.MULTILINE)]
     assert users
     assert [path for path in users if f"`{path.relative_to(ROOT).as_posix()}`" not in page] == []
+
+
+def test_the_benchmark_has_every_switch_and_decides_only_outside_the_noise():
+    assert list(CASES) == list(Optimisation)
+    assert [interval_of_median(range(1, count + 1)) for count in (1, 6, 20, 100)] == [(1, 1), (1, 6), (6, 15), (40, 61)]
+    for least, verdict in ((0.9, "less than a tenth"), (1.05, "inconclusive"), (1.2, "a tenth or more")):
+        assert verdict in describe("poller", [(least + number / 100, 1.0) for number in range(10)])
 
 
 def test_the_stack_of_a_running_thread_is_read_safely_while_collections_let_it_run():

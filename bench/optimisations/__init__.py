@@ -1,0 +1,1 @@
+"""What each low-level optimisation gains on the figure that it was made for."""
