@@ -191,9 +191,11 @@ class CatalogEditor:
             if owning_column(table, sequence) in columns:
                 self.remove_sequence(sequence)
 
-    def add_sequence(self, sequence: SequenceDescriptor) -> None:
-        """Add a sequence whose name is free."""
+    def add_sequence(self, sequence: SequenceDescriptor, first: int | None = None) -> None:
+        """Add a sequence whose name is free.  first: its first value; its START by default."""
         self.changes["sequence", sequence.sequence_id] = (None, sequence)
+        if first is not None:
+            self.restart_sequence(sequence, first)
 
     def replace_sequence(self, old: SequenceDescriptor, new: SequenceDescriptor) -> None:
         """Replace a sequence.  The caller has checked that a new name is free."""

@@ -16,7 +16,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database, names_of
 from dsdb.sql.bind.definitions.default_names import free_sequence_name
-from dsdb.sql.bind.definitions.sequences import check_within, new_sequence, options_text, with_options
+from dsdb.sql.bind.definitions.sequences import check_within, new_sequence, options_text, restart_value, with_options
 from dsdb.sql.bind.definitions.tables import TableDefinition, checked_parts
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -108,6 +108,7 @@ def plan_create_sequence(statement: CreateSequenceStatement, binder: StatementBi
     """Plan CREATE SEQUENCE."""
     parts = checked_parts(statement.name, binder, is_temporary=statement.is_temporary)
     sequence = _replace(new_sequence(parts[-1], statement.options), is_unlogged=statement.is_unlogged)
+    first = restart_value(sequence, statement.options)
 
     async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         names = await names_for_new(parts, editor, binder.session)
@@ -115,7 +116,7 @@ def plan_create_sequence(statement: CreateSequenceStatement, binder: StatementBi
         if isinstance(place, Notice):
             return (place,)
         placed = placed_sequence(sequence, await editor.new_id(), names.database_id, place)
-        editor.add_sequence(_with_owner(placed, statement.options, names))
+        editor.add_sequence(_with_owner(placed, statement.options, names), first)
         return ()
 
     return DdlPlan("CREATE SEQUENCE", edit)
@@ -162,9 +163,7 @@ def alter_sequence(
     """Replace a sequence by one with some options, and restart it if they say so.  position: from `settle_sequence`."""
     new = _replace(new, generation=old.generation + 1)
     editor.replace_sequence(old, new)
-    if options.restart is not None:
-        first = options.restart if isinstance(options.restart, int) else new.start
-        check_within(new, first, "RESTART")
+    if (first := restart_value(new, options)) is not None:
         editor.restart_sequence(new, first)
     else:
         check_within(new, position.last_value, "RESTART")
@@ -197,11 +196,11 @@ async def add_own_sequences(new: TableDefinition, editor: CatalogEditor, table_i
     def is_taken(name: str) -> bool:
         return name in taken or editor.catalog.is_relation(schema_id or database_id, name)
 
-    for sequence_id, sequence in zip(ids, new.sequences):
+    for sequence_id, sequence, first in zip(ids, new.sequences, new.first_values, strict=True):
         name = free_sequence_name(sequence.name, new.name, [column.name for column in new.columns], is_taken)
         taken.add(name)
         placed = placed_sequence(sequence, sequence_id, database_id, schema_id)
-        editor.add_sequence(msgspec.structs.replace(placed, name=name, owner_table_id=table_id))
+        editor.add_sequence(msgspec.structs.replace(placed, name=name, owner_table_id=table_id), first)
     return ids
 
 

@@ -98,6 +98,15 @@ def _bounds(old: SequenceDescriptor, options: SequenceOptions, data_type: str, *
     return least, most
 
 
+def restart_value(sequence: SequenceDescriptor, options: SequenceOptions | None) -> int | None:
+    """Return the next value that RESTART gives a sequence; None without that option.  Raises InvalidParameterError."""
+    if options is None or options.restart is None:
+        return None
+    value = options.restart if isinstance(options.restart, int) else sequence.start
+    check_within(sequence, value, "RESTART")
+    return value
+
+
 def check_within(sequence: SequenceDescriptor, value: int, word: str) -> None:
     """Check that a sequence can have a value.  Raises InvalidParameterError."""
     if value < sequence.minimum:

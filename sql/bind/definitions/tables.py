@@ -19,7 +19,7 @@ from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
 from dsdb.sql.bind.definitions.inheritance import Heritage, check_may_inherit
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
-from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
+from dsdb.sql.bind.definitions.sequences import column_sequence, restart_value, row_id_sequence
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -74,6 +74,8 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[ColumnDescriptor, ...] = ()
     sequences: tuple[SequenceDescriptor, ...] = ()
     """In the order of their columns."""
+    first_values: tuple[int | None, ...] = ()
+    """For each of `sequences`, the value of its option RESTART."""
     key: tuple[tuple[str, bool], ...] = ()
     """Name of each column of a new primary key, and whether it descends."""
     key_name: str | None = None
@@ -153,10 +155,11 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Column(msgspec.Struct, kw_only=True):
-    """A column that is being read.  sequence: its own."""
+    """A column that is being read.  sequence: its own; first_value: of that sequence's option RESTART."""
 
     descriptor: ColumnDescriptor
     sequence: SequenceDescriptor | None = None
+    first_value: int | None = None
     expression: exp.Expr | None = None
     """Its DEFAULT or generation expression.  The descriptor has an empty text for it until all columns are known."""
 
@@ -238,8 +241,12 @@ class _Reader:
                 column.descriptor = changed_not_null(own, is_local=False, name=above[own.name].name)
 
     def _with_columns(self) -> TableDefinition:
-        sequences = [column.sequence for column in self._columns if column.sequence is not None]
-        return _replace(self._table, columns=tuple([column.descriptor for column in self._columns]), sequences=tuple(sequences))
+        return _replace(
+            self._table,
+            columns=tuple([column.descriptor for column in self._columns]),
+            sequences=tuple([column.sequence for column in self._columns if column.sequence is not None]),
+            first_values=tuple([column.first_value for column in self._columns if column.sequence is not None]),
+        )
 
     def _column(self, new: ColumnDefinition) -> list[Constraint | NotNull]:
         """Add a column, and return the constraints in its definition."""
@@ -325,6 +332,7 @@ class _Reader:
 
     def _add_sequence(self, column: _Column, identity: IdentityKind, options: SequenceOptions | None = None) -> None:
         column.sequence = column_sequence(generated_name(self._name, column.descriptor.name, "seq"), column.descriptor.type, options)
+        column.first_value = restart_value(column.sequence, options)
         column.change(identity=identity)
 
     def _primary_key(self, new: Unique) -> None:

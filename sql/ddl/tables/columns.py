@@ -14,7 +14,7 @@ from dsdb.sql.bind.definitions.default_names import free_sequence_name
 from dsdb.sql.bind.definitions.expressions import SESSION_CALLS, is_volatile
 from dsdb.sql.bind.definitions.inheritance import check_same_type
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
-from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
+from dsdb.sql.bind.definitions.sequences import column_sequence, restart_value, with_options
 from dsdb.sql.bind.definitions.statistics_objects import statistics_on
 from dsdb.sql.bind.definitions.tables import bind_default, generation_text, read_addition
 from dsdb.sql.bind.definitions.type_changes import column_value
@@ -235,16 +235,15 @@ async def add_identity(action: AddIdentity, alteration: Alteration) -> None:
         base, table.name, [column.name], lambda each: editor.catalog.is_relation(schema_of(table), each) and each not in dropped
     )
     sequence_id = await editor.new_id()
-    editor.add_sequence(
-        _replace(
-            column_sequence(name, column.type, action.options),
-            name=name,
-            sequence_id=sequence_id,
-            database_id=table.database_id,
-            schema_id=table.schema_id,
-            owner_table_id=table.table_id,
-        )
+    sequence = _replace(
+        column_sequence(name, column.type, action.options),
+        name=name,
+        sequence_id=sequence_id,
+        database_id=table.database_id,
+        schema_id=table.schema_id,
+        owner_table_id=table.table_id,
     )
+    editor.add_sequence(sequence, restart_value(sequence, action.options))
     alteration.replace_column(column, identity=IdentityKind(sequence_id, action.is_always))
 
 

@@ -117,7 +117,7 @@ def parse_alter(parser: Parser, kind: str) -> AlterStatement | AlterSequenceStat
     elif parser.take("SET", "SCHEMA"):
         actions = [SetSchema(name=parser.word(NO_NAME))]
     elif kind == "SEQUENCE" and not (parser.is_at("OWNER") or parser.is_at("SET", "LOGGED") or parser.is_at("SET", "UNLOGGED")):
-        return AlterSequenceStatement(name=name, options=take_sequence_options(parser, "ALTER"), if_exists=if_exists)
+        return AlterSequenceStatement(name=name, options=take_sequence_options(parser), if_exists=if_exists)
     else:
         actions = [_action(parser, kind)] if kind == "SEQUENCE" else parser.listed(lambda: _action(parser, kind))
     return AlterStatement(kind=kind, name=name, actions=tuple(actions), if_exists=if_exists)

@@ -56,19 +56,19 @@ def parse_create_sequence(parser: Parser, persistence: Persistence) -> CreateSeq
     if_not_exists, name = parser.take("IF", "NOT", "EXISTS"), parser.name()
     return CreateSequenceStatement(
         name=name,
-        options=take_sequence_options(parser, "CREATE") if parser.peek() else SequenceOptions(),
+        options=take_sequence_options(parser) if parser.peek() else SequenceOptions(),
         is_temporary=persistence.is_temporary(name),
         if_not_exists=if_not_exists,
         is_unlogged=persistence is Persistence.UNLOGGED,
     )
 
 
-def take_sequence_options(parser: Parser, verb: str) -> SequenceOptions:
-    """Take one or more options, up to the end or to a closing parenthesis.  verb: CREATE, ALTER or IDENTITY."""
+def take_sequence_options(parser: Parser, *, is_identity: bool = False) -> SequenceOptions:
+    """Take one or more options, up to the end or to a closing parenthesis.  is_identity: they belong to a new identity column."""
     found = SequenceOptions()
-    _add_option(found, parser, verb)
+    _add_option(found, parser, is_identity)
     while parser.peek() not in ("", ")"):
-        _add_option(found, parser, verb)
+        _add_option(found, parser, is_identity)
     return found
 
 
@@ -82,7 +82,7 @@ def take_always(parser: Parser) -> bool:
 def take_identity(parser: Parser) -> SequenceOptions:
     """Take `AS IDENTITY [(options)]`."""
     parser.expect("AS", "IDENTITY")
-    return parser.wrapped(lambda: take_sequence_options(parser, "IDENTITY")) if parser.peek() == "(" else SequenceOptions()
+    return parser.wrapped(lambda: take_sequence_options(parser, is_identity=True)) if parser.peek() == "(" else SequenceOptions()
 
 
 def take_identity_changes(parser: Parser) -> tuple[bool | None, SequenceOptions]:
@@ -94,18 +94,18 @@ def take_identity_changes(parser: Parser) -> tuple[bool | None, SequenceOptions]
         elif is_set and parser.peek() in ("AS", "OWNED", "RESTART"):
             raise parser.error()
         else:
-            _add_option(found, parser, "ALTER")
+            _add_option(found, parser, is_identity=False)
     return is_always, found
 
 
-def _add_option(found: SequenceOptions, parser: Parser, verb: str) -> None:
-    name, value = _option(parser, verb)
+def _add_option(found: SequenceOptions, parser: Parser, is_identity: bool) -> None:
+    name, value = _option(parser, is_identity)
     if getattr(found, name) is not None:
         raise repeated_option()
     setattr(found, name, value)
 
 
-def _option(parser: Parser, verb: str) -> tuple[str, object]:
+def _option(parser: Parser, is_identity: bool) -> tuple[str, object]:
     if parser.take("START"):
         parser.take("WITH")
         return "start", take_signed(parser)
@@ -123,15 +123,15 @@ def _option(parser: Parser, verb: str) -> tuple[str, object]:
         return "is_cyclic", True
     if parser.take("NO", "CYCLE"):
         return "is_cyclic", False
-    if verb == "IDENTITY":
+    if parser.take("RESTART"):
+        return "restart", take_signed(parser) if parser.take("WITH") or is_number(parser) or is_string(parser) else ""
+    if is_identity:
         parser.expect("SEQUENCE", "NAME")
         return "name", parser.name()
     if parser.take("AS"):
         return "data_type", parser.word()
     if parser.take("OWNED", "BY"):
         return "owner", _owner(parser)
-    if verb == "ALTER" and parser.take("RESTART"):
-        return "restart", take_signed(parser) if parser.take("WITH") or is_number(parser) or is_string(parser) else ""
     raise parser.error()
 
 

@@ -296,6 +296,18 @@ CREATE TABLE other (a INT GENERATED ALWAYS AS IDENTITY (CACHE 1 CACHE 2));
 ---
 42601 conflicting or redundant options
 
-CREATE TABLE other (a INT GENERATED ALWAYS AS IDENTITY (RESTART 5));
+CREATE TABLE other (a INT GENERATED ALWAYS AS IDENTITY (RESTART 0));
 ---
-42601 syntax error at or near "RESTART"
+22023 RESTART value (0) cannot be less than MINVALUE (1)
+
+# RESTART gives a new sequence a first value other than its START.
+
+CREATE TABLE resumed (id SERIAL, a INT GENERATED ALWAYS AS IDENTITY (RESTART 5));
+---
+CREATE TABLE
+
+INSERT INTO resumed DEFAULT VALUES RETURNING id, a;
+---
+id | a
+1 | 5
+INSERT 0 1
