@@ -30,7 +30,7 @@ _SPREAD = re.compile(r"\b(stddev|variance|var_pop)\(")
 
 
 class Differences:
-    """Runs queries on both databases, and collects differences.  counts: same, refused, extension, different.
+    """Runs queries on both databases, and collects differences.  counts: same, refused, extension, open, different.
 
     is_sample: a query runs by one executor, which its text determines, instead of both.
     """
@@ -51,9 +51,21 @@ class Differences:
                 self.counts["refused"] += 1
             elif _ROUNDS_A_DOUBLE.search(theirs.message) and not ours.sqlstate:
                 self.counts["extension"] += 1
+            elif ours.sqlstate == OVERFLOW and not theirs.sqlstate and self._may_skip_overflow(query):
+                self.counts["open"] += 1
             else:
                 why = difference(theirs, ours, query.order, is_quotient=True)
                 self._keep("" if why and self._has_exact_spreads(query, ours) else why, query.over(), f"{label} {executor}")
+
+    def _may_skip_overflow(self, query: Query) -> bool:
+        """Tell whether one side of an INTERSECT or EXCEPT is empty in PostgreSQL, and another overflows there by itself.
+
+        SQL leaves open whether a side that cannot change the result is evaluated.  PostgreSQL 18 skips it.
+        """
+        if not re.search(" (INTERSECT|EXCEPT) ", query.text):
+            return False
+        sides = [self.postgres.run(Query(side).over()) for side in query.sides]
+        return any(not side.sqlstate and not side.rows for side in sides) and any(side.sqlstate == OVERFLOW for side in sides)
 
     def _has_exact_spreads(self, query: Query, ours: Outcome) -> bool:
         """Tell whether an outcome is PostgreSQL's with exact variances.  Its sums of floats leave an error where all values are equal."""

@@ -80,6 +80,8 @@ class Query(msgspec.Struct, frozen=True):
 
     text: str
     order: tuple[int, ...] = ()
+    sides: tuple[str, ...] = ()
+    """The queries that its set operations combine."""
 
     def over(self, suffix: str = "") -> str:
         """Return the text for the tables with a suffix."""
@@ -186,7 +188,7 @@ class Queries:
         text = sides[0]
         for side in sides[1:]:
             text += f" {rng.choice(['UNION', 'UNION ALL', 'INTERSECT', 'EXCEPT', 'EXCEPT ALL', 'INTERSECT ALL'])} {side}"
-        return self._tail(text, len(families))
+        return msgspec.structs.replace(self._tail(text, len(families)), sides=tuple(sides))
 
     def _nested(self) -> Query:
         rng = self.rng
