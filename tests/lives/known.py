@@ -114,6 +114,10 @@ KNOWN = (
         "ALTER TABLE.*DROP CONSTRAINT|DROP INDEX", "ok", "2BP01 .*constraint .*fkey.* depends on index",
         "A foreign key refers to columns, so it may go on with another unique index of them; in PostgreSQL it depends on the first.",
     ),
+    Known(
+        r"SELECT .*= \$\d", "ok", "0A000 input of anonymous composite types",
+        "A parameter that is compared with a column of a composite type gets that type, as in released versions; PostgreSQL says `record`.",
+    ),
     Known("REINDEX", "25006", "ok", "REINDEX writes entries like any transaction, so it needs one that may write."),
     Known(
         "ALTER SEQUENCE.* SET SCHEMA", "ok", "0A000 cannot move an owned sequence",
