@@ -17,6 +17,7 @@ import trio
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
+from dsdb.cli.processes import NodeProcess
 from dsdb.env import huge_pages
 from dsdb.env.poller import install_poller
 from tests import forked, kept_databases
@@ -45,6 +46,8 @@ if not os.environ.get("DSDB_EXPLORE"):
 
 STOP_S = 30.0
 """Time for an embedded node to stop on a busy machine."""
+OUTPUT_LINES = 100
+"""Lines of each node process in the report of a failed test."""
 FIRST = (
     *(PROCESSES, "tests/released/", SIMULATORS, "tests/migrate/", "tests/applications/", "tests/lives/", "tests/differential/"),
     *("tests/test_house.py", "tests/sql/"),
@@ -75,6 +78,32 @@ class _Failures(logging.Handler):
         # The failure of a vital task is critical and stops its node, which a test notices.
         if record.levelno == logging.ERROR:
             self.records.append(logging.Formatter().format(record))
+
+
+class _NodeOutput:
+    """Shows what the node processes of a failed test have printed last.  A client sees only a lost connection if one crashes."""
+
+    def __init__(self) -> None:
+        self._outputs: list[list[str]] = []
+        launch = NodeProcess.launch
+
+        def record_and_launch(node: NodeProcess) -> None:
+            if not any(output is node.lines for output in self._outputs):
+                self._outputs.append(node.lines)
+            launch(node)
+
+        NodeProcess.launch = record_and_launch  # type: ignore[method-assign]
+
+    def pytest_runtest_logstart(self) -> None:
+        self._outputs.clear()
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        report = yield
+        for number, output in enumerate(self._outputs if report.failed else (), 1):
+            if lines := [line for line in output if " INFO " not in line]:
+                report.sections.append((f"Output of node process {number}", "".join(lines[-OUTPUT_LINES:])))
+        return report
 
 
 class _HugePages:
@@ -137,6 +166,7 @@ def stop_embedded_nodes() -> Iterator[None]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(_NodeOutput())
     if huge_pages.has_huge_pages():
         config.pluginmanager.register(_HugePages())
 
