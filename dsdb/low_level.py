@@ -3,7 +3,6 @@
     DSDB_DISABLE=poller,huge_pages dsdb start          DSDB_DISABLE=all python program.py
 
 They act on a whole process, and most begin before it knows its cluster.  So an environment variable switches them, and no cluster setting.
-This module also has the only safe way to read the stack of another thread.
 
 Invariants:
 - Each optimisation has a fallback that gives the same results.
@@ -12,19 +11,13 @@ Invariants:
 Not here: what each gains, and its fallback (docs/decisions/low-level.md).
 """
 
-import contextlib
 import functools
-import gc
 import os
-import sys
-import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from enum import StrEnum, auto
-from types import FrameType
 
 VARIABLE = "DSDB_DISABLE"
 """Holds names of optimisations with commas between them, or `all`."""
-_reading_frames = threading.Lock()
 
 
 class Optimisation(StrEnum):
@@ -68,25 +61,6 @@ def is_usable(optimisation: Optimisation, check: Callable[[], object]) -> bool:
         reason = str(error)
     _warn(f"the optimisation {optimisation} does not work here, so dsdb runs without it: {reason}")
     return False
-
-
-@contextlib.contextmanager
-def frames_of_thread(thread: int) -> Iterator[list[FrameType]]:
-    """Give the frames of another thread, the innermost first.  Read their variables only within the block, which must be brief."""
-    # Python 3.11 makes the object of a frame on demand, which may start a collection.  If a callback or finalizer then lets the thread
-    # return from that frame, the process crashes.  A collection within `_current_frames` can also deadlock.
-    with _reading_frames:
-        if pauses := sys.version_info < (3, 12) and gc.isenabled():
-            gc.disable()
-        try:
-            frames, frame = [], sys._current_frames().get(thread)
-            while frame is not None:
-                frames.append(frame)
-                frame = frame.f_back
-            yield frames
-        finally:
-            if pauses:
-                gc.enable()
 
 
 @functools.cache

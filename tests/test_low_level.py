@@ -84,28 +84,6 @@ def test_the_benchmark_has_every_switch_and_decides_only_outside_the_noise():
         assert verdict in describe("poller", [(least + number / 100, 1.0) for number in range(10)])
 
 
-def test_the_stack_of_a_running_thread_is_read_safely_while_collections_let_it_run():
-    program = """import gc, threading, time
-from dsdb.env.watchdog import _place_of, _stack_of
-
-def descend(depth):
-    return descend(depth - 1) if depth else time.sleep(0.0005)
-
-def work():
-    while True:
-        descend(400)
-
-(thread := threading.Thread(target=work, daemon=True)).start()
-gc.callbacks.append(lambda *_: time.sleep(0.001))
-gc.set_threshold(100)
-for _ in range(100):
-    _place_of(thread.ident)
-    time.sleep(0.001)
-print("in work" in _stack_of(thread.ident), gc.isenabled())
-gc.callbacks.clear()"""
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "True True\n"
-
-
 def test_a_driver_without_the_optimisations_defers_no_import_and_leaves_sqlalchemy_its_loop():
     program = """import sys, dsdb, sqlalchemy
 from dsdb.large_imports import defer_imports

@@ -29,7 +29,7 @@ import trio
 from dsdb.env import standstill
 from dsdb.env.beats import BEAT_S, beat_after, sleep_until
 from dsdb.env.standstill import LOOK_S, SERVING, SIGNAL_S, STARTING, Standstill
-from dsdb.low_level import frames_of_thread
+from dsdb.thread_frames import frames_of_thread
 
 log = logging.getLogger("dsdb.node")
 

@@ -14,7 +14,8 @@ import threading
 from collections.abc import Callable
 from typing import TypeVar
 
-from dsdb.low_level import Optimisation, frames_of_thread, is_usable
+from dsdb.low_level import Optimisation, is_usable
+from dsdb.thread_frames import frames_of_thread
 
 T = TypeVar("T")
 

@@ -41,6 +41,29 @@ def planted_loop(node):
 Node.stop = planted_loop
 main(sys.argv[1:])
 """
+CHANGING_STACK = """
+import gc, itertools, threading, time
+from dsdb.env import watchdog
+
+async def descend(depth):
+    return await descend(depth - 1) if depth else time.sleep(0)
+
+def run():
+    for depth in itertools.cycle(range(1, 90, 7)):
+        try:
+            descend(depth).send(None)
+        except StopIteration:
+            pass
+
+loop = threading.Thread(target=run, daemon=True)
+loop.start()
+# As in a node, each collection runs Python code, in which the other thread can continue.
+gc.callbacks.append(lambda *_: threading.current_thread() is loop or time.sleep(0.0002))
+gc.freeze()
+gc.set_threshold(10)
+print(sum(watchdog._place_of(loop.ident) == "" and "descend" in watchdog._stack_of(loop.ident) for _ in range(100)))
+gc.callbacks.clear()
+"""
 
 
 @contextmanager
@@ -122,3 +145,8 @@ def test_an_embedded_node_only_logs_and_writes_an_event(tmp_path: Path, monkeypa
 
         # An event names only the longest stall of its second, which may be one of the machine.
         wait_until(next_event_names_a_planted_stall, timeout_s=PATIENCE_S)
+
+
+def test_reading_a_stack_that_changes_during_a_collection_touches_no_freed_memory() -> None:
+    found = subprocess.check_output([sys.executable, "-X", "dev", "-c", CHANGING_STACK], text=True, timeout=PATIENCE_S)
+    assert int(found) > 0

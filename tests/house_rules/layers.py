@@ -87,6 +87,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.storage",), "bytes and versions; knows nothing above"),
     (("dsdb.scheduler",), "decides when long work runs, in every layer"),
     (("dsdb.timeline",), "all layers mark what a statement waits for"),
+    (("dsdb.thread_frames",), "the watchdog and cancellations look at other threads"),
     (("dsdb.chance",), "random numbers apart from those of the program"),
     (("dsdb.sqlglot_copy", "dsdb.large_imports"), "these load the modules of sqlglot and of a node"),
     (("dsdb.low_level",), "the switches of optimisations, which all layers read"),
