@@ -1,10 +1,11 @@
 """`make bench-tpcds`: what do large queries cost on one node and on several, compared with DuckDB?
 
-    a suite ─▶ Parquet ─┬▶ DuckDB ─▶ answers and processor times
+    a suite ─▶ Parquet ─┬▶ DuckDB ─▶ answers
                         └▶ for each number of nodes: load ─▶ ANALYZE ─▶ wait until the ranges have spread ─▶ passes over the queries
 
 The nodes share this machine's cores, so the figures are processor times: the busiest node's is what a query would take if each node had
 a machine.  `--pin` checks that by the clock.  A query's figures are those of its cheapest pass; the first pass fills the caches.
+A machine's speed can change within minutes.  So each query runs right after the same query on a peer: a lone node, or else DuckDB.
 Every answer must equal DuckDB's, or the exit code is 1.
 
 With `--keep DIR` the files, the answers and the loaded stores stay in DIR/SUITE-SCALE, and the next run restarts the stores.
@@ -12,9 +13,10 @@ With `--keep DIR` the files, the answers and the loaded stores stay in DIR/SUITE
 
 import signal
 import tempfile
-from collections.abc import Mapping
-from contextlib import nullcontext
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 import psycopg
@@ -22,83 +24,86 @@ import psycopg
 from bench.scale_out.node import url_of
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
-from bench.tpcds.answers import Answer, Reference
+from bench.tpcds.answers import Answer, Cost, Reference
 from bench.tpcds.averages import AVERAGES
-from bench.tpcds.cluster import Cluster, Cost, copy_kept
+from bench.tpcds.cluster import Cluster, copy_kept
 from bench.tpcds.events import SKEWED_EVENTS
 from bench.tpcds.large_joins import LARGE_JOINS
 from bench.tpcds.standard import TPCDS
 from bench.tpcds.suite import Suite
 
 SUITES = {"tpcds": TPCDS, "events": SKEWED_EVENTS, "joins": LARGE_JOINS, "averages": AVERAGES}
-HEADING = f"{'query':>9} {'all s':>8} {'busiest s':>9} {'sent MB':>8} {'wall s':>8} {'DuckDB s':>8} {'ratio':>6}"
+HEADING = f"{'query':>9} {'all s':>8} {'busiest s':>9} {'sent MB':>8} {'wall s':>8} {'peer s':>8} {'ratio':>6}"
+
+
+class Totals(NamedTuple):
+    """The costs of some queries together."""
+
+    all_s: float
+    """The processor time of all nodes."""
+    busiest_s: float
+    """The sum over each query's busiest node."""
+    megabytes: float
+    wall_s: float
+
+
+def add_up(costs: Iterable[Cost]) -> Totals:
+    """Return the totals of at least one query."""
+    return Totals(*map(sum, zip(*[(sum(each.cpu_s), max(each.cpu_s), each.sent_bytes / 1e6, each.wall_s) for each in costs])))
 
 
 class Results:
-    """The costs of the queries on one cluster, and the wrong answers."""
+    """The costs of the queries on one cluster and on its peer, and the wrong answers."""
 
-    def __init__(self, answers: Mapping[str, Answer]) -> None:
+    def __init__(self, answers: Mapping[str, Answer], cluster: Cluster, peer: Cluster | Reference) -> None:
         self._answers = answers
+        self._cluster = cluster
+        self._peer = peer
         self.costs: dict[str, Cost] = {}
         """Of each query's cheapest pass."""
+        self._peer_costs: dict[str, Cost] = {}
         self.wrong: dict[str, str] = {}
 
-    def run_pass(self, cluster: Cluster, queries: Mapping[str, str], *, is_last: bool) -> None:
+    def run_pass(self, queries: Mapping[str, str], *, is_last: bool) -> None:
         """Run and check each query.  The last pass prints the figures."""
-        used_s = 0.0
+        used_s = peer_s = 0.0
         for name, query in queries.items():
             try:
-                rows, cost = cluster.measure(query)
+                _, peer_cost = self._peer.measure(query)
+                rows, cost = self._cluster.measure(query)
             except psycopg.Error as error:
                 self.wrong[name] = f"{error.sqlstate}: {error}"
                 click.echo(f"{name:>9} FAILED with {self.wrong[name]}")
                 continue
-            used_s += sum(cost.cpu_s)
-            self.costs[name] = min(self.costs.get(name, cost), cost, key=lambda each: sum(each.cpu_s))
+            used_s, peer_s = used_s + sum(cost.cpu_s), peer_s + sum(peer_cost.cpu_s)
+            for cheapest, new in ((self.costs, cost), (self._peer_costs, peer_cost)):
+                cheapest[name] = min(cheapest.get(name, new), new, key=lambda each: sum(each.cpu_s))
             if difference := self._answers[name].difference(rows):
                 self.wrong[name] = difference
             if is_last:
                 click.echo(f"{self._line(name, [name])}  {'WRONG: ' + self.wrong[name] if name in self.wrong else 'equal'}")
-        if not is_last:
-            click.echo(f"{'a pass':>9} {used_s:8.3f}")
-        elif self.costs:
+        click.echo(f"{'a pass':>9} {used_s:8.3f}, and the peer {peer_s:.3f}")
+        if is_last and self.costs:
             click.echo(f"{self._line('sum', list(self.costs))}  {len(queries) - len(self.wrong)} of {len(queries)} equal")
             by_node = zip(*(cost.cpu_s for cost in self.costs.values()))
             click.echo(f"{'by node':>9} {' '.join(f'{sum(times):8.3f}' for times in by_node)}")
 
     def _line(self, label: str, names: list[str]) -> str:
-        costs = [self.costs[name] for name in names]
-        total, busiest = sum(sum(cost.cpu_s) for cost in costs), sum(max(cost.cpu_s) for cost in costs)
-        megabytes, wall_s = sum(cost.sent_bytes for cost in costs) / 1e6, sum(cost.wall_s for cost in costs)
-        duckdb_s = sum(self._answers[name].cpu_s for name in names)
-        return f"{label:>9} {total:8.3f} {busiest:9.3f} {megabytes:8.1f} {wall_s:8.3f} {duckdb_s:8.3f} {total / duckdb_s:6.2f}"
+        own, peer_s = add_up(self.costs[name] for name in names), add_up(self._peer_costs[name] for name in names).all_s
+        times = f"{own.all_s:8.3f} {own.busiest_s:9.3f} {own.megabytes:8.1f} {own.wall_s:8.3f}"
+        return f"{label:>9} {times} {peer_s:8.3f} {own.all_s / peer_s:6.2f}"
 
-    @property
-    def total_s(self) -> float:
-        """The processor time of all nodes."""
-        return sum(sum(cost.cpu_s) for cost in self.costs.values())
-
-    @property
-    def busiest_s(self) -> float:
-        """The sum over each query's busiest node."""
-        return sum(max(cost.cpu_s) for cost in self.costs.values())
-
-    @property
-    def wall_s(self) -> float:
-        """The time by the clock."""
-        return sum(cost.wall_s for cost in self.costs.values())
-
-    def figure(self, alone: "Results | None", *, is_pinned: bool) -> tuple[str, str]:
-        """Return the value and the comparison for the manual: with a lone node if there is one, or else with DuckDB."""
+    def figure(self, *, is_pinned: bool) -> tuple[str, str]:
+        """Return the value and the comparison for the manual."""
+        own, peer = add_up(self.costs.values()), add_up(self._peer_costs.values())
+        is_beside_node = isinstance(self._peer, Cluster)
         if is_pinned:
-            return f"{self.wall_s:.1f} s by the clock", f"{alone.wall_s / self.wall_s:.2f}× as fast as one node" if alone else ""
-        if alone is None:
-            ratio = self.total_s / sum(answer.cpu_s for answer in self._answers.values())
-            worst = max(sum(cost.cpu_s) / self._answers[name].cpu_s for name, cost in self.costs.items())
-            return f"{self.total_s:.1f} s of processor time", f"{ratio:.2f}× DuckDB's; the worst query {worst:.1f}×"
-        megabytes = sum(cost.sent_bytes for cost in self.costs.values()) / 1e6
-        shares = f"{self.busiest_s / alone.total_s:.2f}× one node; all nodes {self.total_s / alone.total_s:.2f}×"
-        return f"{self.busiest_s:.1f} s at the busiest node", f"{shares}; {megabytes:,.0f} MB sent"
+            return f"{own.wall_s:.1f} s by the clock", f"{peer.wall_s / own.wall_s:.2f}× as fast as one node" if is_beside_node else ""
+        if is_beside_node:
+            shares = f"{own.busiest_s / peer.all_s:.2f}× one node; all nodes {own.all_s / peer.all_s:.2f}×"
+            return f"{own.busiest_s:.1f} s at the busiest node", f"{shares}; {own.megabytes:,.0f} MB sent"
+        worst = max(sum(cost.cpu_s) / sum(self._peer_costs[name].cpu_s) for name, cost in self.costs.items())
+        return f"{own.all_s:.1f} s of processor time", f"{own.all_s / peer.all_s:.2f}× DuckDB's; the worst query {worst:.1f}×"
 
 
 def prepare_data(suite: Suite, scale: float, data: Path) -> None:
@@ -138,7 +143,6 @@ def serve(cluster: Cluster) -> None:
 @click.option("--explain", is_flag=True, help="Print EXPLAIN ANALYZE of each query after the passes.")
 @click.option("--keep", "kept", type=click.Path(file_okay=False, path_type=Path), help="Keep data, answers and stores here.")
 @click.option("--from", "original", type=click.Path(exists=True, path_type=Path), help="Copy what is missing from this kept folder.")
-@click.option("--fresh-duckdb", "is_fresh", is_flag=True, help="Run DuckDB even if its answers and times are kept.")
 @click.option("--serve", "serves", is_flag=True, help="Run no queries: print the addresses, and leave the nodes running.")
 def main(
     *,
@@ -152,40 +156,47 @@ def main(
     explain: bool,
     kept: Path | None,
     original: Path | None,
-    is_fresh: bool,
     serves: bool,
 ) -> None:
     """Measure large queries."""
     end_servers_on_sigterm()
     suite, results = SUITES[suite_name], dict[int, Results]()
-    with nullcontext(kept) if kept else tempfile.TemporaryDirectory(prefix="dsdb-tpcds-") as parent:
+    with ExitStack() as stack:
+        parent = kept or stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-tpcds-"))
         folder = Path(parent, f"{suite_name}-{scale:g}").resolve()
         if original:
             for part in ("data", *(f"nodes-{count}" for count in counts)):
                 copy_kept(original / folder.name / part, folder / part)
         prepare_data(suite, scale, data := folder / "data")
         queries = choose_queries(suite.queries(data), chosen)
-        with Reference(data, suite.keys) as reference:
-            answers = {name: reference.answer(query, is_fresh=is_fresh) for name, query in queries.items() if rounds and not serves}
-        for count in counts:
+        reference = stack.enter_context(Reference(data, suite.keys))
+        answers = {name: reference.answer(query) for name, query in queries.items() if rounds and not serves}
+        peer: Cluster | Reference = reference
+        for count in sorted(counts):
             memory_mib = query_memory or suite.query_memory_mib
-            with Cluster(folder / f"nodes-{count}", count, query_memory_mib=memory_mib, is_pinned=is_pinned) as cluster:
-                cluster.start()
-                cluster.load(data, suite.keys, suite.plain_columns)
-                click.echo(f"{suite.title} at scale {scale:g}: {cluster.describe()}")
-                if serves:
-                    serve(cluster)
-                click.echo(HEADING)
-                results[count] = Results(answers)
-                for number in range(rounds):
-                    results[count].run_pass(cluster, queries, is_last=number == rounds - 1)
-                for name, query in queries.items() if explain else ():
-                    click.echo("\n".join([f"query {name}:", *(line for (line,) in cluster.run(f"EXPLAIN ANALYZE {query}"))]))
+            cluster = stack.enter_context(Cluster(folder / f"nodes-{count}", count, query_memory_mib=memory_mib, is_pinned=is_pinned))
+            cluster.start()
+            cluster.load(data, suite.keys, suite.plain_columns)
+            beside = "DuckDB" if peer is reference else "one node"
+            click.echo(f"{suite.title} at scale {scale:g}, beside {beside}: {cluster.describe()}")
+            if serves:
+                serve(cluster)
+            click.echo(HEADING)
+            results[count] = Results(answers, cluster, peer)
+            for number in range(rounds):
+                results[count].run_pass(queries, is_last=number == rounds - 1)
+            for name, query in queries.items() if explain else ():
+                click.echo("\n".join([f"query {name}:", *(line for (line,) in cluster.run(f"EXPLAIN ANALYZE {query}"))]))
+            if count == 1:
+                peer = cluster
+                reference.close()
+            else:
+                cluster.close()
     if wrong := sorted({name for result in results.values() for name in result.wrong}):
         raise click.ClickException(f"wrong answers: {', '.join(wrong)}")
     for count, result in results.items() if rounds else ():
         label = f"{suite.title} at scale {scale:g}, {count} {'node' if count == 1 else 'nodes'}{' with a core each' * is_pinned}"
-        figure = (label, *result.figure(results.get(1) if count > 1 else None, is_pinned=is_pinned))
+        figure = (label, *result.figure(is_pinned=is_pinned))
         click.echo(" | ".join(figure))
         if scale >= 1 and not (chosen or query_memory):
             keep(*figure)

@@ -24,8 +24,15 @@ from bench.tpch import DUCKDB_MEMORY, differ, rows_of_table
 Row = tuple[Any, ...]
 
 AS_POSTGRES = ("SET integer_division = true", "SET default_null_order = 'nulls_last_on_asc_first_on_desc'")
-TIMED_RUNS = 2
-"""The faster one counts.  The runs for the answers have filled DuckDB's cache before."""
+
+
+class Cost(NamedTuple):
+    """What one run of a query took."""
+
+    cpu_s: tuple[float, ...]
+    """Of each node."""
+    sent_bytes: int
+    wall_s: float
 
 
 class Answer(NamedTuple):
@@ -33,7 +40,6 @@ class Answer(NamedTuple):
 
     ascending: Sequence[Row]
     descending: Sequence[Row]
-    cpu_s: float
 
     def difference(self, found: Sequence[Row]) -> str | None:
         """Describe why some rows are not a right answer, or return None."""
@@ -70,7 +76,7 @@ def break_ties(query: str, columns: int, direction: str) -> str:
 
 
 class Reference(ExitStack):
-    """DuckDB with the tables in a file of its own format.  It is opened only for an answer that is not kept."""
+    """DuckDB with the tables in a file of its own format."""
 
     def __init__(self, directory: Path, tables: Iterable[str]) -> None:
         """directory: has the Parquet files."""
@@ -90,25 +96,25 @@ class Reference(ExitStack):
             connection.execute(setting)
         return connection
 
-    def answer(self, query: str, *, is_fresh: bool) -> Answer:
-        """Return the answer to a query.  is_fresh: run it even if an answer is kept."""
+    def answer(self, query: str) -> Answer:
+        """Return the answer to a query, which is kept for later runs."""
         file = self._directory / f"answer-{xxh3_64_hexdigest(query.encode())}.arrow"
-        if is_fresh or not file.exists():
-            table = self._run(query)
+        if not file.exists():
+            table = self._both_orders(query)
             with pa.ipc.new_file(partial := file.with_suffix(".partial"), table.schema) as writer:
                 writer.write_table(table)
             partial.rename(file)
         table = pa.ipc.open_file(file).read_all()
         rows = rows_of_table(table)
-        return Answer(rows[: len(rows) // 2], rows[len(rows) // 2 :], float(table.schema.metadata[b"cpu_s"]))
+        return Answer(rows[: len(rows) // 2], rows[len(rows) // 2 :])
 
-    def _run(self, query: str) -> pa.Table:
-        """Return both orders, one after the other, with the time in the metadata."""
+    def _both_orders(self, query: str) -> pa.Table:
         columns = len(self._connection.sql(query).columns)
-        orders = [self._connection.sql(break_ties(query, columns, direction)).to_arrow_table() for direction in ("ASC", "DESC")]
-        times = []
-        for _ in range(TIMED_RUNS):
-            begun = time.process_time()
-            self._connection.execute(query).fetchall()
-            times.append(time.process_time() - begun)
-        return pa.concat_tables(orders).replace_schema_metadata({"cpu_s": str(min(times))})
+        return pa.concat_tables([self._connection.sql(break_ties(query, columns, order)).to_arrow_table() for order in ("ASC", "DESC")])
+
+    def measure(self, query: str) -> tuple[list[Row], Cost]:
+        """Run a query, and return its rows and its cost."""
+        connection = self._connection
+        cpu_before, begun = time.process_time(), time.monotonic()
+        rows = connection.execute(query).fetchall()
+        return rows, Cost((time.process_time() - cpu_before,), 0, time.monotonic() - begun)

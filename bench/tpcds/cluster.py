@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping, Set
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import click
 import psycopg
@@ -24,7 +24,7 @@ import dsdb
 from bench.machine import precise_cpu_s
 from bench.scale_out.node import launcher, read_counts, url_of
 from bench.sides.dsdb_cluster import read_metrics
-from bench.tpcds.answers import Row
+from bench.tpcds.answers import Cost, Row
 from bench.tpcds.node import SENT_BYTES
 from bench.tpch import FOLDED
 from bench.tpch_data import reader_of
@@ -37,15 +37,6 @@ POLL_S, LOADED_STILL_S, RESTARTED_STILL_S, SETTLE_S_MAX = 1.0, 20.0, 4.0, 1800.0
 """The cluster has settled when nothing has moved or was folded for a while."""
 IMMUTABLE = (".sst", ".blob", ".parquet", ".duckdb")
 TYPES = {pa.int32(): "integer", pa.int64(): "bigint", pa.date32(): "date", pa.timestamp("us"): "timestamp"}
-
-
-class Cost(NamedTuple):
-    """What one run of a query took."""
-
-    cpu_s: tuple[float, ...]
-    """Of each node."""
-    sent_bytes: int
-    wall_s: float
 
 
 def copy_kept(source: Path, target: Path) -> None:

@@ -14,7 +14,6 @@ from bench.tpcds.standard import parse_fixture
 TIES = Answer(
     ascending=[(1, "a"), (1, "b"), (2, None), (3, "a"), (3, "b")],
     descending=[(1, "b"), (1, "a"), (2, None), (3, "z"), (3, "y")],
-    cpu_s=0.0,
 )
 """Ordered by the first column; the LIMIT cuts through the rows with a 3."""
 
