@@ -12,6 +12,7 @@
 The modules beside these folders serve several simulators, and tests in other folders:
 
     simulated_time   runs trio on a heap of events
+    links            the partitions, delays and losses of every simulated network
     network          TCP streams between whole nodes
     slow_cluster     whole nodes with a fixed round-trip time
     cold_reads       a disk whose reads miss the cache

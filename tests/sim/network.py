@@ -5,6 +5,8 @@ Like TCP, a stream keeps the order of its bytes and loses none, unless the whole
     a ── send ─▶ queue (deliver at t + delay) ─▶ b.receive_some        blocked a→b: the bytes wait until it is healed or cut
 
 A broken link (`break_link`) also holds back the end of a connection, so the other side does not learn that it was given up.
+
+Not here: partitions and delays, which all simulators share (`links`).
 """
 
 import math
@@ -15,6 +17,7 @@ from collections.abc import Callable
 import trio
 
 from dsdb.env import Address, NodeStream
+from tests.sim.links import Links
 from tests.sim.simulated_time import event_heap
 
 SYN_RETRIES_S = (1, 2, 4, 8, 16, 32)
@@ -23,17 +26,14 @@ BREAKS = ("dropped", "dropped one way", "stalled", "rejected")
 """How a link breaks: it drops packets; a proxy on it accepts connections and passes nothing on; or a firewall resets and refuses them."""
 
 
-class SimNetwork:
+class SimNetwork(Links[str]):
     """Connects the hosts of one simulated cluster.  Hosts are known by name."""
 
     def __init__(self, chance: random.Random, *, delay_ms: tuple[int, int] = (0, 3)) -> None:
-        self._chance = chance
-        self._delay_ms = delay_ms
+        super().__init__(chance, delay_ms=delay_ms)
         self._listeners: dict[Address, SimListener] = {}
         self._pipes: list[Pipe] = []
-        self._blocked: set[tuple[str, str]] = set()
         self._breaks: dict[frozenset[str], str] = {}
-        self._slow: dict[tuple[str, str], tuple[int, int]] = {}
         self._silent: dict[Address, str] = {}
         """Addresses of hosts without power.  Connects to them time out instead of being refused."""
         self._next_port = 10_000
@@ -43,10 +43,6 @@ class SimNetwork:
     def host(self, name: str) -> "SimHost":
         """Return the network as a host sees it."""
         return SimHost(self, name)
-
-    def block(self, source: str, target: str) -> None:
-        """Hold back all data from one host to another."""
-        self._blocked.add((source, target))
 
     def break_link(self, source: str, target: str, how: str) -> None:
         """Break the link between two hosts in one of the BREAKS, until `heal`."""
@@ -60,17 +56,12 @@ class SimNetwork:
 
     def hides_ends(self, source: str, target: str) -> bool:
         """Return whether a host does not learn that the other has closed a connection."""
-        return (source, target) in self._blocked and frozenset((source, target)) in self._breaks
-
-    def slow(self, source: str, target: str, delay_ms: tuple[int, int]) -> None:
-        """Change the delay from one host to another."""
-        self._slow[source, target] = delay_ms
+        return self.is_blocked(source, target) and frozenset((source, target)) in self._breaks
 
     def heal(self) -> None:
-        """End all partitions and slow links."""
-        self._blocked.clear()
+        """End all partitions, and mend slow and broken links."""
+        super().heal()
         self._breaks.clear()
-        self._slow.clear()
         for pipe in self._pipes:
             pipe.wake()
 
@@ -99,13 +90,6 @@ class SimNetwork:
         for pipe in [pipe for pipe in self._pipes if {name, other} == {pipe.source, pipe.target}]:
             pipe.break_off()
 
-    def is_blocked(self, source: str, target: str) -> bool:
-        return (source, target) in self._blocked
-
-    def delay_s(self, source: str = "", target: str = "") -> float:
-        # Use whole milliseconds, so that some messages arrive at the same time.
-        return self._chance.randint(*self._slow.get((source, target), self._delay_ms)) / 1000
-
     async def listen(self, owner: str, address: Address) -> "SimListener":
         if address.port == 0:
             address = Address(address.host, self._next_port)
@@ -120,7 +104,7 @@ class SimNetwork:
         return listener
 
     async def connect(self, source: str, address: Address) -> "SimStream":
-        await trio.sleep(self.delay_s())
+        await trio.sleep(self._chance.randint(*self.delay_ms) / 1000)
         for wait_s in SYN_RETRIES_S:
             listener = self._listeners.get(address)
             how = None if listener is None else self._breaks.get(frozenset((source, listener.owner)))
@@ -176,7 +160,7 @@ class Pipe:
         if self.lost_host is not None:
             return
         heap = event_heap()
-        delay_s = self._network.delay_s(self.source, self.target)
+        delay_s = self._network.draw_delay_ms(self.source, self.target) / 1000
         self._last_at = max(self._last_at, heap.time_after(delay_s))
         self._queue.append((self._last_at, data))
         heap.at(self._last_at, self.wake)

@@ -28,6 +28,7 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.store import SnapshotHeader, Store, StoreConfig, StoreFrame, StoreIdentity, TransportError
 from dsdb.store.shared.messages import PushResult
+from tests.sim.links import Links
 from tests.sim.simulated_time import run_in_simulated_time
 
 T = TypeVar("T")
@@ -84,16 +85,12 @@ class Oracle:
         return self.issue()
 
 
-class Network:
-    """Carries frames with a delay.  Frames between pairs (from, to) in `cut` are lost."""
+class Network(Links[StoreId]):
+    """Carries frames with a delay.  A blocked link loses them, also those that are on their way."""
 
     def __init__(self, chance: random.Random) -> None:
-        self.chance = chance
+        super().__init__(chance, delay_ms=(1, 1))
         self.stores: dict[StoreId, Store] = {}
-        self.cut: set[tuple[StoreId, StoreId]] = set()
-        self.drop = 0.0
-        self.delay_s = 0.001
-        self.spread_s = 0.0
         self.frames = 0
         self._queue: list[tuple[float, int, StoreId, StoreId, StoreFrame]] = []
         self._last: dict[tuple[StoreId, StoreId], float] = {}
@@ -101,9 +98,10 @@ class Network:
 
     def send(self, sender: StoreId, to: StoreId, frame: StoreFrame) -> None:
         self.frames += 1
-        if (sender, to) in self.cut or (self.drop and self.chance.random() < self.drop):
+        if self.is_blocked(sender, to) or self.draw_loss():
             return
-        due = trio.current_time() + self.delay_s + self.chance.random() * self.spread_s
+        least_ms, most_ms = self.delay_bounds_ms(sender, to)
+        due = trio.current_time() + least_ms / 1000 + self._chance.random() * ((most_ms - least_ms) / 1000)
         # Frames keep their order.
         due = self._last[sender, to] = max(due, self._last.get((sender, to), 0.0))
         heapq.heappush(self._queue, (due, self.frames, sender, to, frame))
@@ -122,16 +120,8 @@ class Network:
                 continue
             _, _, sender, to, frame = heapq.heappop(self._queue)
             store = self.stores.get(to)
-            if store is not None and (sender, to) not in self.cut:
+            if store is not None and not self.is_blocked(sender, to):
                 store.receive(frame)
-
-    def isolate(self, store: StoreId, others: list[StoreId]) -> None:
-        for other in others:
-            if other != store:
-                self.cut |= {(store, other), (other, store)}
-
-    def heal(self) -> None:
-        self.cut.clear()
 
 
 class Wire:
@@ -148,7 +138,7 @@ class Wire:
 
     async def send_snapshot(self, to: StoreId, header: SnapshotHeader, chunks: AsyncIterator[bytes]) -> None:
         target = self.network.stores.get(to)
-        if target is None or (self.sender, to) in self.network.cut:
+        if target is None or self.network.is_blocked(self.sender, to):
             raise TransportError("unreachable")
         self.snapshots += 1
 

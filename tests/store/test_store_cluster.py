@@ -143,7 +143,7 @@ def test_a_store_keeps_the_promises_of_its_earlier_life() -> None:
         await trio.sleep(1)
         one, two, three = cluster.ids
         # Store 2 restarts and store 1 is cut off when the promise of store 3 is half over, and that of store 2 is new.
-        cluster.network.cut |= {(one, three)}
+        cluster.network.block(one, three)
         await trio.sleep(0.6)
         cluster.kill(two)
         await cluster.restart(two)
@@ -192,7 +192,7 @@ def test_one_deaf_follower_does_not_depose_the_leader() -> None:
         await cluster.store(1).serve(TransferLeaseRequest(TABLES, StoreId(2)))
         await cluster.eventually(lambda: cluster.store(2).holds_lease(TABLES))
         term = cluster.store(2).lease_term(TABLES)
-        cluster.network.cut |= {(StoreId(2), StoreId(1))}
+        cluster.network.block(StoreId(2), StoreId(1))
         # Without new writes, the deaf follower's log is up to date, and does not prevent its election.
         await trio.sleep(5)
         assert cluster.store(2).lease_term(TABLES) == term

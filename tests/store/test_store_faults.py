@@ -146,8 +146,8 @@ def test_counters_survive_faults(seed: int, has_full_disks: bool) -> None:
             cluster.clocks[store_id].rate = 1 + chance.choice((-0.005, 0.0, 0.005))
         await cluster.replicate(TABLES, [2, 3])
         cluster.has_prompt_disks = seed % 4 >= 2
-        cluster.network.spread_s = 0.01 if seed % 2 else 0.0
-        cluster.network.drop = 0.02 if seed % 3 == 0 else 0.0
+        cluster.network.delay_ms = (1, 11) if seed % 2 else (1, 1)
+        cluster.network.loss = 0.02 if seed % 3 == 0 else 0.0
         counters = Counters(cluster)
         until = trio.current_time() + 15
 
@@ -172,7 +172,7 @@ def test_counters_survive_faults(seed: int, has_full_disks: bool) -> None:
                 for _ in range(4):
                     nursery.start_soon(client)
             watching.cancel_scope.cancel()
-        cluster.network.drop = 0.0
+        cluster.network.loss = 0.0
         await counters.check()
         assert sum(counters.added.values()) > 20
         # In the end all replicas have the same contents.

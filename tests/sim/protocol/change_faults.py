@@ -140,7 +140,7 @@ class ChangeFaults:
         if how == "snapshot":
             for other in simulation.hosts:
                 if other is not behind:
-                    simulation.network.cut(other.node_id, behind.node_id)
+                    simulation.network.block(other.node_id, behind.node_id)
         self._on_step = on_step
         with trio.move_on_after(WAIT_S * (2 if how == "snapshot" else 1)):
             while not caught.is_set():

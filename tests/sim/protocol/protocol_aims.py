@@ -150,7 +150,7 @@ class Aims:
         self._events["rare: gateway cut off in a commit"] += 1
         others = [other for other in self._hosts if other is not host]
         for other in others:
-            self._network.cut(other.node_id, host.node_id)
+            self._network.block(other.node_id, host.node_id)
         # Wait until its writes have arrived and others have met them.
         await trio.sleep(0.05)
         self._meet(commit.plan.keys, self._chance.choice(others))

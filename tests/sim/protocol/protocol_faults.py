@@ -342,7 +342,7 @@ class Faults:
         """Hold back all messages to a host for some time, then reset its connections, so that it repeats its requests."""
         others = self._others(host)
         for other in others:
-            self._network.cut(other.node_id, host.node_id)
+            self._network.block(other.node_id, host.node_id)
         await trio.sleep(self._chance.choice((0.4, 0.8, 1.2)))
         for other in others:
             self._network.reset(host.node_id, other.node_id)
@@ -364,39 +364,39 @@ class Faults:
 
     async def _partition(self, host: "Host") -> None:
         for other in self._others(host):
-            self._network.cut(host.node_id, other.node_id)
-            self._network.cut(other.node_id, host.node_id)
+            self._network.block(host.node_id, other.node_id)
+            self._network.block(other.node_id, host.node_id)
         await self._last()
 
     async def _cut_one_way(self, host: "Host") -> None:
         is_out = self._chance.random() < 0.5
         for other in self._others(host):
             pair = (host.node_id, other.node_id) if is_out else (other.node_id, host.node_id)
-            self._network.cut(*pair)
+            self._network.block(*pair)
         await self._last()
 
     async def _cut_link(self, host: "Host") -> None:
         other = self._others(host)[0]
-        self._network.cut(host.node_id, other.node_id)
+        self._network.block(host.node_id, other.node_id)
         if self._chance.random() < 0.6:
-            self._network.cut(other.node_id, host.node_id)
+            self._network.block(other.node_id, host.node_id)
         await self._last()
 
     async def _chain(self, host: "Host") -> None:
         second, third, *_ = self._others(host)
-        self._network.cut(host.node_id, second.node_id)
-        self._network.cut(second.node_id, host.node_id)
+        self._network.block(host.node_id, second.node_id)
+        self._network.block(second.node_id, host.node_id)
         await trio.sleep(self._chance.choice((0.1, 0.5, 1.0)))
         if self._chance.random() < 0.5:
             await self._crash(third)
-        self._network.cut(third.node_id, host.node_id)
+        self._network.block(third.node_id, host.node_id)
         await self._last()
 
     async def _haunt(self, host: "Host") -> None:
         if host.node is None:
             return
         for other in self._others(host):
-            self._network.cut(host.node_id, other.node_id)
+            self._network.block(host.node_id, other.node_id)
         await trio.sleep(self._chance.choice((0.3, 0.5, 0.7)))
         self._simulation.kill(host)
         self._network.heal(late_s=self._chance.choice((3.0, 4.0, 6.0)))
@@ -408,9 +408,9 @@ class Faults:
     async def _usurp(self, host: "Host") -> None:
         is_one_way = self._chance.random() < 0.5
         for other in self._others(host):
-            self._network.cut(host.node_id, other.node_id)
+            self._network.block(host.node_id, other.node_id)
             if not is_one_way:
-                self._network.cut(other.node_id, host.node_id)
+                self._network.block(other.node_id, host.node_id)
         for _ in range(6):
             await trio.sleep(self._chance.choice((0.01, 0.03, 0.1, 0.3)))
             node = self._others(host)[0].node

@@ -236,7 +236,7 @@ class Members:
         """
         for host in self._hosts:
             if host not in (removed, leader):
-                self._simulation.network.cut(leader.node_id, host.node_id)
+                self._simulation.network.block(leader.node_id, host.node_id)
         assert removed.node is not None
         with trio.move_on_after(0.5):
             while True:
@@ -272,8 +272,8 @@ class Members:
         simulation, chance, network = self._simulation, self._chance, self._simulation.network
         for other in self._hosts:
             if other is not host:
-                network.cut(host.node_id, other.node_id)
-                network.cut(other.node_id, host.node_id)
+                network.block(host.node_id, other.node_id)
+                network.block(other.node_id, host.node_id)
         simulation.clients.burst(1.5)
         await trio.sleep(chance.choice((1.0, 2.0, 4.0)))
         network.heal(is_patient=chance.random() < 0.3)

@@ -149,7 +149,7 @@ class Merges:
                     await self._ask(key, lambda desc: SplitRequest(desc.range_id, key, right_id))
             case "cut":
                 other = chance.choice([host for host in self._hosts if host is not gateway.host])
-                simulation.network.cut(gateway.node_id, other.node_id)
+                simulation.network.block(gateway.node_id, other.node_id)
                 await trio.sleep(chance.choice((0.1, 1.0, 2.5)))
                 simulation.network.heal()
             case "blackout":

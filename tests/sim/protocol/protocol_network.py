@@ -1,6 +1,6 @@
 """Network of the protocol simulator: delivers frames and calls as events, and simulates TCP and broken connections.
 
-    a ── frame, request ─▶ heap (+ delay) ─▶ b        cut a→b: messages are held until the network heals
+    a ── frame, request ─▶ heap (+ delay) ─▶ b        blocked a→b: messages are held until the network heals
     a ◀───────── reply ── heap ◀──────────── b        reset: calls end as lost; messages on their way are lost or arrive later
 
 Messages are immutable objects, so they are passed on without encoding, which would take half of the CPU time.
@@ -10,6 +10,8 @@ Invariants:
 - A message to a process never reaches a later process of the same host.
 - Every call ends, with an answer or as lost.  It is lost after its deadline, when its connection breaks, or when its peer is silent for
   long.
+
+Not here: partitions and delays, which all simulators share (`tests.sim.links`).
 """
 
 import random
@@ -27,6 +29,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.rpc import Method, NotSent, ReplyLost
 from dsdb.store.shared.messages import SnapshotHeader, StoreFrame, TransportError
+from tests.sim.links import Links
 from tests.sim.simulated_time import EventHeap
 
 SILENCE_S = 2.0
@@ -82,18 +85,15 @@ class _Call(Pending[Any]):
             self.on_cancel()
 
 
-class Network:
+class Network(Links[int]):
     """The connections between all hosts."""
 
     def __init__(self, heap: EventHeap, chance: random.Random, events: Counter[str], delay_ms: tuple[int, int]) -> None:
+        super().__init__(chance, delay_ms=delay_ms)
         self.heap = heap
-        self._chance = chance
         self._events = events
-        self._delay_ms = delay_ms
         self.processes: dict[int, Process] = {}
         """Node ID → running process."""
-        self._cut: set[Pair] = set()
-        self._slow: dict[Pair, tuple[int, int]] = {}
         self._held: dict[Pair, list[Callable[[], None]]] = {}
         self._given_up: set[Pair] = set()
         """Connections that were closed because the peer was silent, and that cannot be opened before the network heals."""
@@ -104,8 +104,6 @@ class Network:
         self._last: dict[tuple[int, int, int], float] = {}
         """`id` of both processes and number of their connection → when its last message arrives."""
         self._calls: dict[_Call, None] = {}
-        self.loss = 0.0
-        """Share of the frames and calls that are lost."""
         self.lagging: int | None = None
         """A node that gets no Raft messages, but everything else."""
         self.lateness = 0.0
@@ -124,25 +122,12 @@ class Network:
 
     # ---- Faults ----
 
-    def cut(self, source: int, target: int) -> None:
-        """Hold back all messages from one node to another until `heal`."""
-        self._cut.add((source, target))
-
-    def is_cut(self, source: int, target: int) -> bool:
-        """Return whether messages from one node to another are held back."""
-        return (source, target) in self._cut
-
-    def slow(self, source: int, target: int, delay_ms: tuple[int, int]) -> None:
-        """Change the delay from one node to another."""
-        self._slow[source, target] = delay_ms
-
     def heal(self, *, is_patient: bool = True, late_s: float = 0.0) -> None:
         """End all faults of the network, and deliver the messages that were held back.
 
         is_patient: False loses the messages of some pairs.  late_s: delivers the messages later by this.
         """
-        self._cut.clear()
-        self._slow.clear()
+        super().heal()
         self._given_up.clear()
         self.loss = self.lateness = self.snapshot_trouble = 0.0
         self.lagging = None
@@ -193,10 +178,13 @@ class Network:
 
     # ---- Messages ----
 
+    def draw_delay_ms(self, source: int, target: int) -> int:
+        """Draw from the same distribution as `Links`, but from one float.  The kept seeds of this simulator depend on these draws."""
+        least, most = self.delay_bounds_ms(source, target) if self._slow else self.delay_ms
+        return int(least + self._chance.random() * (most - least + 1))
+
     def _delay_s(self, pair: Pair) -> float:
-        # Use whole milliseconds, so that some messages arrive at the same time.
-        least, most = self._slow.get(pair, self._delay_ms) if self._slow else self._delay_ms
-        return int(least + self._chance.random() * (most - least + 1)) / 1000
+        return self.draw_delay_ms(*pair) / 1000
 
     def _transmit(self, source: Process, target: Process, deliver: Callable[[], None], *, late_s: float = 0.0) -> None:
         """Schedule a message to arrive after all earlier messages of its connection."""
@@ -211,7 +199,7 @@ class Network:
         def arrive() -> None:
             if target.is_dead:
                 return
-            if pair in self._cut:
+            if pair in self._blocked:
                 self._held.setdefault(pair, []).append(arrive)
             elif target.is_frozen:
                 target.held.append(arrive)
@@ -230,7 +218,7 @@ class Network:
         if source.is_dead:
             raise HostDied
         target = self.processes.get(int(to))
-        if target is None or (self.loss and self._chance.random() < self.loss):
+        if target is None or self.draw_loss():
             self._events["network: frame lost"] += 1
             return
         if to == self.lagging:
@@ -298,7 +286,7 @@ class Network:
         if call.is_settled:
             self._calls.pop(call, None)
             return
-        is_silent = call.server.is_dead or call.server.is_frozen or call.pair in self._cut or call.pair[::-1] in self._cut
+        is_silent = call.server.is_dead or call.server.is_frozen or call.pair in self._blocked or call.pair[::-1] in self._blocked
         if is_silent:
             self._given_up.add(call.pair)
         if is_silent or left_s <= 0:
@@ -342,7 +330,7 @@ class Network:
         """Stream a Raft snapshot.  Raises TransportError."""
         target = self.processes.get(int(to))
         pair = source.node_id, int(to)
-        if target is None or pair in self._cut or pair[::-1] in self._cut:
+        if target is None or pair in self._blocked or pair[::-1] in self._blocked:
             raise TransportError("unreachable")
         send, receive = trio.open_memory_channel[bytes](2)
         done = trio.Event()
@@ -365,7 +353,7 @@ class Network:
         try:
             async for chunk in chunks:
                 await trio.sleep(self._delay_s(pair))
-                if pair in self._cut or target.is_dead:
+                if pair in self._blocked or target.is_dead:
                     raise TransportError("the connection broke")
                 if self.snapshot_watch is not None:
                     self.snapshot_pair = pair

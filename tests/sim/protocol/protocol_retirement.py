@@ -194,7 +194,7 @@ class Retirement:
             self._kill(leaving)
         for host in self._hosts:
             if host is not stale and self._now(desc).replica_on(StoreId(host.node_id)) is not None:
-                self._network.cut(host.node_id, stale.node_id)
+                self._network.block(host.node_id, stale.node_id)
         await self._restart_all(but=leaving if leaving.node is None else None)
 
     async def _leave_single_behind(self, desc: RangeDescriptor) -> "Host":
@@ -210,7 +210,7 @@ class Retirement:
             with trio.move_on_after(STEP_S):
                 while self._now(desc).replica_on(StoreId(stale.node_id)) is not None:  # noqa: ASYNC110 (no event to wait for)
                     await trio.sleep(0.001)
-            self._network.cut(target.node_id, stale.node_id)
+            self._network.block(target.node_id, stale.node_id)
             await trio.sleep(0.3)
             self._kill(stale)
         await trio.sleep(STEP_S)
@@ -292,8 +292,8 @@ class Retirement:
         host = self._chance.choice((self._leaving, *self._hosts))
         for other in self._hosts:
             if other is not host:
-                self._network.cut(host.node_id, other.node_id)
-                self._network.cut(other.node_id, host.node_id)
+                self._network.block(host.node_id, other.node_id)
+                self._network.block(other.node_id, host.node_id)
         await self._pause()
 
     # ---- Hosts and ranges ----

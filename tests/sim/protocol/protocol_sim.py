@@ -239,7 +239,7 @@ class Simulation:
             return
         for host in self.hosts:
             entry = None if host.node is None else host.node.router.cache.by_id(SYSTEM_RANGE)
-            if entry is not None and not node.is_frozen and not self.network.is_cut(host.node_id, node.node_id):
+            if entry is not None and not node.is_frozen and not self.network.is_blocked(host.node_id, node.node_id):
                 node.router.cache.update(entry.desc)
         self.heap.after(TELL_S, lambda: self._tell_of_system_range(node))
 

@@ -93,7 +93,7 @@ class Simulation(World):
             self._crash(host)
 
     def _nemesis_partition(self, up: list[Host]) -> None:
-        self._cut.clear()
+        self._links.heal()
         if self.chance.random() < 0.3:
             return
         is_one_way = self.chance.random() < 0.3
@@ -101,13 +101,13 @@ class Simulation(World):
         for a in self.hosts:
             for b in self.hosts:
                 if a in side and b not in side:
-                    self._cut.add((a, b))
+                    self._links.block(a, b)
                     if not is_one_way:
-                        self._cut.add((b, a))
+                        self._links.block(b, a)
         self.counts["one-way partition" if is_one_way else "partition"] += 1
 
     def _nemesis_network(self, up: list[Host]) -> None:
-        self._drop = self.chance.choice((0.0, 0.0, 0.05, 0.3))
+        self._links.loss = self.chance.choice((0.0, 0.0, 0.05, 0.3))
 
     def _nemesis_leader(self, up: list[Host]) -> None:
         leaders = self._leaders()
@@ -138,9 +138,9 @@ class Simulation(World):
             for host in others:
                 self._crash(host, restart_ms=5)
         elif kind == "cut":
-            self._cut.update(pair for host in others for pair in ((leader.replica, host.replica), (host.replica, leader.replica)))
+            self._links.isolate(leader.replica, [host.replica for host in others])
         if kind == "cut":
-            self._after(1500, self._cut.clear)
+            self._after(1500, self._links.heal)
             self._after(1500, lambda: self._mute.add(leader.replica))
             # Without requests the leader becomes quiescent, and does not notice that it is cut off.
             self._clients_rest_until = self.now + 2000
@@ -167,8 +167,8 @@ class Simulation(World):
         followers = [host for host in up if host is not leader and host.replica in voters]
         if len(followers) < 2:
             return None
-        self._cut.clear()
-        self._drop = 0.0
+        self._links.heal()
+        self._links.loss = 0.0
         away, newcomer = self.chance.choice(followers), ReplicaId(len(self.hosts) + 1)
         self._add_host(newcomer, Membership())
 

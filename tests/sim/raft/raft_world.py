@@ -31,6 +31,7 @@ from dsdb.raft.node import RaftNode
 from dsdb.raft.raft_config import RaftConfig
 from dsdb.raft.ready import Ready, Role, StableMark
 from tests.raft.disk import Disk
+from tests.sim.links import Links
 from tests.sim.raft.raft_checker import Checker, require
 
 TICK_MS = 20  # on the host's clock
@@ -118,9 +119,8 @@ class World:
         self.events = 0
         self._heap: list[tuple[float, int, Callable[[], None]]] = []
         self._sequence = 0
-        self._cut: set[tuple[ReplicaId, ReplicaId]] = set()  # one-way; never iterated, because sets have no stable order
+        self._links: Links[ReplicaId] = Links(self.chance, delay_ms=(1, 5))
         self._mute: set[ReplicaId] = set()  # their Raft messages are lost, but not their support; never iterated
-        self._drop = 0.0
         self._is_healed = False
         self._serial = 0  # of proposals and reads
         self._memberships: dict[int, Membership] = {}
@@ -341,7 +341,7 @@ class World:
 
     def _transmit(self, sender: ReplicaId, to: ReplicaId, deliver: Callable[[Host], None]) -> None:
         """Deliver a message if the host is up on arrival.  It may come late, twice or never."""
-        if to not in self.hosts or (sender, to) in self._cut or self.chance.random() < self._drop:
+        if to not in self.hosts or self._links.is_blocked(sender, to) or self.chance.random() < self._links.loss:
             self.counts["message lost"] += 1
             return
         copies = 1
@@ -349,7 +349,7 @@ class World:
             copies = 2
             self.counts["message doubled"] += 1
         for _ in range(copies):
-            delay = self.chance.randrange(1, 6)
+            delay = self._links.draw_delay_ms(sender, to)
             if not self._is_healed and self.chance.random() < 0.01:
                 delay = self.chance.choice((50, 300, 1000))
                 self.counts["message late"] += 1
@@ -464,9 +464,9 @@ class World:
 
     def _heal(self) -> None:
         self._is_healed = True
-        self._cut.clear()
+        self._links.heal()
         self._mute.clear()
-        self._drop = 0.0
+        self._links.loss = 0.0
         for host in self.hosts.values():
             if host.node is None:
                 self._start(host)

@@ -15,7 +15,9 @@ def test_a_quiet_leader_that_hears_nobody_is_replaced() -> None:
         await cluster.replicate(TABLES, [2, 3])
         leader = (await cluster.wait_leaseholder(TABLES)).identity.store_id
         await trio.sleep(3)  # by now the group sleeps
-        cluster.network.cut |= {(other, leader) for other in cluster.ids if other != leader}
+        for other in cluster.ids:
+            if other != leader:
+                cluster.network.block(other, leader)
         await cluster.wait_leaseholder(TABLES, timeout_s=4, but=leader)
         assert not cluster.store(leader).holds_lease(TABLES)
 

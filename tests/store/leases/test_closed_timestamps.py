@@ -414,13 +414,13 @@ def test_lost_frames_are_made_good() -> None:
         leader, followers = await three(cluster)
         await cluster.put(A, b"1")
         await trio.sleep(LAG_S)
-        cluster.network.drop = 0.3
+        cluster.network.loss = 0.3
         seen: list[Timestamp] = []
         for number in range(40):
             await cluster.put(A, b"%d" % number)
             await trio.sleep(0.2)
             seen.append(followers[0].resolved_ts(TABLES))
-        cluster.network.drop = 0.0
+        cluster.network.loss = 0.0
         assert seen == sorted(seen)
         ts = cluster.oracle.issue()
         await trio.sleep(LAG_S + 3 * StoreConfig().closed_repeat_s)

@@ -49,14 +49,14 @@ async def a_released_peer_gets_all_requests(cluster: Cluster) -> None:
 
 async def distant_peers_get_all_requests(cluster: Cluster) -> None:
     await rest(cluster)
-    cluster.network.delay_s = 0.15
+    cluster.network.delay_ms = (150, 150)
     await trio.sleep(2)
     assert await count_frames(cluster) == 16
 
 
 async def a_late_request_causes_no_election(cluster: Cluster) -> None:
     await rest(cluster)
-    cluster.network.delay_s = 0.45
+    cluster.network.delay_ms = (450, 450)
     for _ in range(150):
         await trio.sleep(0.01)
         assert cluster.store(2)._context.liveness.promises(FIRST)

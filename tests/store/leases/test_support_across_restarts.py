@@ -114,7 +114,7 @@ def test_followers_elect_a_leader_when_the_restarted_store_asks_for_support_and_
     async def body(cluster: Cluster) -> None:
         await cluster.replicate(TABLES, [2, 3])
         await trio.sleep(1)
-        cluster.network.cut |= {(StoreId(2), StoreId(3)), (StoreId(3), StoreId(2))}
+        cluster.network.isolate(StoreId(2), [StoreId(3)])
         cluster.kill(FIRST)
 
         async def ask_for_support() -> None:

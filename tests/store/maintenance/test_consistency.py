@@ -188,7 +188,7 @@ def test_quarantine_outlasts_a_restart() -> None:
         old = replica_on(cluster, 2)
         await store.consistency.check(TABLES, is_urgent=True)
         # The leaseholder must not hear of the damage before the restart.
-        cluster.network.cut |= {(StoreId(2), StoreId(1))}
+        cluster.network.block(StoreId(2), StoreId(1))
         await cluster.eventually(lambda: cluster.store(2).statistics()["replicas_quarantined"] == 1)
         cluster.network.isolate(StoreId(2), cluster.ids)
         await trio.sleep(0.2)
@@ -343,7 +343,7 @@ def test_all_replicas_are_summed_up_at_one_place_of_the_log() -> None:
                 found.append(await store.consistency.check(TABLES, is_urgent=True))
 
             async with trio.open_nursery() as nursery:
-                cluster.network.cut.add((StoreId(1), StoreId(3)))
+                cluster.network.block(StoreId(1), StoreId(3))
                 nursery.start_soon(check)
                 await trio.sleep(0.0005)
                 for at in range(5):

@@ -178,7 +178,7 @@ def test_the_right_side_of_a_split_does_not_inherit_lost_rows() -> None:
         batch.delete_range(Family.DELTA, key(3), key(4))
         engine.write(batch)
         # The split arrives before the copy, which the leaseholder sends at the first notice.
-        cluster.network.cut |= {(StoreId(2), StoreId(1))}
+        cluster.network.block(StoreId(2), StoreId(1))
         await restart(cluster, 2, mark=INCOMPLETE)
         await cluster.store(1).serve(SplitRequest(TABLES, key(2), right))
         await trio.sleep(0.5)

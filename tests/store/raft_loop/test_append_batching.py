@@ -98,7 +98,7 @@ def test_a_follower_that_becomes_slow_is_replaced_by_the_other() -> None:
         slowed, send = appends.most_common(1)[0][0], cluster.network.send
 
         def slowly(sender, to, frame):
-            cluster.network.delay_s = 0.015 if slowed in (sender, to) else 0.001
+            cluster.network.delay_ms = (15, 15) if slowed in (sender, to) else (1, 1)
             send(sender, to, frame)
 
         cluster.network.send = slowly

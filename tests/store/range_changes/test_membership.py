@@ -128,9 +128,9 @@ def test_a_removed_replica_goes_on_asking_after_its_leader_was_silent_for_a_mome
         await leader.serve(ChangeReplicasRequest(TABLES, described(leader).generation, add=(on(4),), remove=(StoreId(3),)))
         await trio.sleep(0.2)
         assert has(cluster.store(3)), "it knows by one of three that it was removed"
-        cluster.network.cut.add((StoreId(1), StoreId(3)))
+        cluster.network.block(StoreId(1), StoreId(3))
         await trio.sleep(1.2)
-        cluster.network.cut.discard((StoreId(1), StoreId(3)))
+        cluster.network.unblock(StoreId(1), StoreId(3))
         await trio.sleep(0.5)
         cluster.network.heal()
         await cluster.eventually(lambda: not has(cluster.store(3)))
@@ -243,12 +243,12 @@ def test_a_leader_that_is_removed_leaves_a_range_that_others_lead_soon(seed: int
         await cluster.put(b"\x10a", b"x")
         desc = described(store)
         # Some messages are lost, so a single notice is not enough.
-        cluster.network.drop = 0.15
+        cluster.network.loss = 0.15
         added = (on(4),) if is_joint else ()
         with contextlib.suppress(KvError):
             await store.serve(ChangeReplicasRequest(TABLES, desc.generation, add=added, remove=(own,)))
         await cluster.eventually(lambda: cluster.leaseholder(TABLES) not in (None, store))
-        cluster.network.drop = 0.0
+        cluster.network.loss = 0.0
         assert await cluster.get(b"\x10a") == b"x"
         await cluster.put(b"\x10a", b"y")
         await cluster.eventually(lambda: store.range_status(TABLES) is None)
