@@ -61,7 +61,7 @@ WITH_BARE_ASSERTS = (
     *("session.native_client", "sql.execute.index_check", "sql.plan.query_outcomes", "sql.statements.two_sessions"),
     *("storage.columnar.twin_merges", "storage.columnar.version_model", "store.maintenance.damaged_replicas"),
     *("store.range_changes.merge_steps", "store.requests.twin_tables", "store.transactions.block_requests"),
-    *("store.transactions.flush_requests", "txn.bank", "txn.changed_blocks", "txn.filtered_tables", "txn.three_ranges"),
+    *("store.transactions.flush_requests", "txn.changed_blocks", "txn.filtered_tables", "txn.three_ranges"),
 )
 """Modules that tests share, whose failed assertions pytest shall explain as it does those of a test."""
 pytest.register_assert_rewrite(*[f"tests.{name}" for name in WITH_BARE_ASSERTS])

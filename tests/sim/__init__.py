@@ -14,10 +14,13 @@ The modules beside these folders serve several simulators, and tests in other fo
     simulated_time   runs trio on a heap of events
     links            the partitions, delays and losses of every simulated network
     network          TCP streams between whole nodes
+    disks            disk threads with fixed or random delays
     slow_cluster     whole nodes with a fixed round-trip time
     cold_reads       a disk whose reads miss the cache
     rotting_engine   a disk that damages data
     random_switches  turns shortcuts on and off
     rare_events      counts rare events in the product
     node_search      runs one seed, or searches seeds and shrinks a failure
+
+Not here: starting and killing whole nodes (`tests.node.hosts`).
 """

@@ -1,4 +1,4 @@
-"""Whole nodes in simulated time, with a fixed round-trip time between them.  Work and disks take no time."""
+"""A set-up of `tests.node.hosts` with a fixed round-trip time between the nodes.  Work and disks take no time."""
 
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -7,8 +7,6 @@ import trio
 
 from bench.links.statements import ORACLE
 from dsdb.env import Address, InlineDisk
-from dsdb.node.node import Node
-from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
 from dsdb.sql.errors import SqlError
 from dsdb.sql.rows.result_columns import rows_of_batch
@@ -16,7 +14,7 @@ from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.engine.memory import MemoryEngine
-from tests.sim.network import SimClock, SimNetwork
+from tests.node.hosts import Host, Hosts
 from tests.sim.simulated_time import run_in_simulated_time
 
 NODES = (1, 2, 3)
@@ -32,7 +30,8 @@ class SlowCluster:
         """regions: by node, as a wider tier.  Links within a region never take time."""
         self._regions = regions or {}
         self._numbers = range(1, nodes + 1)
-        self.network = SimNetwork(random.Random(1), delay_ms=(0, 0))
+        self._hosts = Hosts(delay_ms=(0, 0))
+        self.network = self._hosts.network
         self.parts: dict[int, NodeParts] = {}
 
     async def start(self, nursery: trio.Nursery) -> None:
@@ -41,18 +40,11 @@ class SlowCluster:
         await self.session(ORACLE).execute(f"ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone={ORACLE}')")
 
     async def start_node(self, nursery: trio.Nursery, number: int, engine: MemoryEngine) -> None:
-        address = Address(f"10.0.0.{number}", 7432)
-        join = (Address("10.0.0.1", 7432),) if number > 1 else ()
+        """Start a node that runs until its nursery is cancelled."""
         region = [("region", self._regions[number])] if self._regions else []
-        node = Node(
-            NodeConfig(store=None, listen=address, http=None, join=join, locality=(*region, ("zone", str(number)))),
-            clock=SimClock(),
-            network=self.network.host(str(number)),
-            disk=InlineDisk(),
-            worker=InlineDisk(),
-            chance=random.Random(number),
-            engine=engine,
-        )
+        host = Host(str(number), Address(f"10.0.0.{number}", 7432), engine, disk=InlineDisk(), locality=(*region, ("zone", str(number))))
+        join = [Address("10.0.0.1", 7432)] if number > 1 else []
+        node = self._hosts.new_node(host, join, random.Random(number))
         await nursery.start(node.run)
         assert node.parts is not None
         self.parts[number] = node.parts

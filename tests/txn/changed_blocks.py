@@ -17,8 +17,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from tests.storage.small_pages import small_pages
-from tests.txn.bank import KEYS
-from tests.txn.three_ranges import SPAN, Cluster, on_nodes
+from tests.txn.three_ranges import KEYS, SPAN, Cluster, on_nodes
 
 LAYOUT = RowLayout(layout_id=7, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))
 ROWS = sorted(key[:-1] + b"\x80%03d" % number for key in KEYS[::2] for number in range(40))

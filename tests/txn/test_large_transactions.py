@@ -14,8 +14,7 @@ from dsdb.sql.ports.transactions import DeadlockError, KeyExistsError, LockStren
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.txn import KvTransaction
 from dsdb.txn.limits import TxnLimits
-from tests.txn.bank import KEYS
-from tests.txn.three_ranges import LIMITS, ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write
+from tests.txn.three_ranges import KEYS, LIMITS, ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write
 
 __all__ = ["duckdb_in_the_loop"]
 

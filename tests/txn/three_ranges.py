@@ -1,25 +1,34 @@
-"""Three simulated nodes with rows in three ranges, for tests of key-value transactions."""
+"""A set-up of `tests.node.hosts` for tests of key-value transactions: three nodes, with rows in three ranges."""
 
 from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
 
+from dsdb.env import Address
+from dsdb.kv.ids import RangeId
+from dsdb.kv.requests import SplitRequest
 from dsdb.node.parts import NodeParts
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.storage import mvcc
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import KvTransaction
 from dsdb.txn.limits import TxnLimits
+from tests.node.hosts import Host, Hosts
+from tests.sim.disks import SimDisk
 from tests.sim.rare_events import _in_the_loop
 from tests.sim.simulated_time import run_in_simulated_time
-from tests.txn.bank import KEYS, Bank, Host
 
+KEYS = [TABLE_PREFIX + bytes([200 + number // 2, number]) for number in range(6)]
+"""Two accounts in each of three ranges."""
+BALANCE = 100
+"""The value of each account after the set-up."""
 ROWS = [key + b"%03d" % number for key in KEYS for number in range(20)]
 """Keys in three ranges."""
 SPAN = Span(min(KEYS), max(KEYS) + b"\xff")
 LIMITS = TxnLimits(flush_keys=16)
+SYNC_S = (0.0005, 0.002)
 
 
 @pytest.fixture(autouse=True)
@@ -28,27 +37,47 @@ def duckdb_in_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
 
 
-class Cluster(Bank):
+class Cluster(Hosts):
     """Three nodes, and rows in three ranges."""
 
-    def __init__(self, body: Callable[["Cluster"], Awaitable[None]]) -> None:
-        super().__init__(7)
-        self._body = body
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self.hosts = [
+            Host(f"h{number}", Address(f"10.0.0.{number}", 7432), disk=SimDisk(self.chance, SYNC_S, may_run_inline=False))
+            for number in (1, 2, 3)
+        ]
 
-    async def run(self) -> None:
+    async def run(self, body: Callable[["Cluster"], Awaitable[None]], limits: TxnLimits) -> None:
         async with trio.open_nursery() as self.nursery:
             for host in self.hosts:
-                await self.start(host)
-            await self.set_up()
+                await self.start_member(host)
+            await self._set_up()
             for host in self.hosts:
-                self.of(host).transactions.limits = LIMITS
-            await self._body(self)
+                self.of(host).transactions.limits = limits
+            await body(self)
             self.nursery.cancel_scope.cancel()
 
+    async def start_member(self, host: Host) -> None:
+        """Start a node.  All others join the first."""
+        join = [] if host is self.hosts[0] else self.hosts[:1]
+        await self.start(host, *join)
+
+    async def _set_up(self) -> None:
+        parts = self.of(self.hosts[0])
+        for number, key in enumerate(KEYS[2::2]):
+            range_id = RangeId(500 + number)
+            await parts.router.send(key, lambda desc, key=key, right=range_id: SplitRequest(desc.range_id, key, right))  # type: ignore[misc]
+        with trio.fail_after(120):
+            while not all(len(desc.voters) == 3 for desc in parts.store.descriptors()):  # noqa: ASYNC110 (nothing else tells it)
+                await trio.sleep(0.2)
+        txn = parts.transactions.begin()
+        for key in KEYS:
+            txn.insert(key, b"%d" % BALANCE)
+        await txn.commit()
+
     def of(self, host: Host) -> NodeParts:
-        parts = self.parts(host)
-        assert parts is not None
-        return parts
+        assert host.is_up
+        return host.parts
 
     def begin(self, number: int = 0) -> KvTransaction:
         return self.of(self.hosts[number]).transactions.begin()
@@ -86,8 +115,8 @@ class Cluster(Bank):
                 await trio.sleep(0.1)
 
 
-def on_nodes(body: Callable[[Cluster], Awaitable[None]]) -> None:
-    run_in_simulated_time(Cluster(body).run)
+def on_nodes(body: Callable[[Cluster], Awaitable[None]], *, seed: int = 7, limits: TxnLimits = LIMITS) -> None:
+    run_in_simulated_time(Cluster(seed).run, body, limits)
 
 
 async def write(txn: KvTransaction, rows: list[bytes], value: bytes | None) -> None:

@@ -33,7 +33,8 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.node import parts
 from dsdb.ranges import Router, router
 from dsdb.rpc import Peers, ReplyLost
-from tests.node.hosts import Host, PromptDisk
+from tests.node.hosts import Host
+from tests.sim.disks import PromptDisk
 from tests.sim.explorer.cluster import OPERATOR, Cluster
 
 _TRANSPORT = ("dsdb.ranges", "dsdb.rpc", "dsdb.txn", "dsdb.oracle", "dsdb.env", "dsdb.scheduler", "dsdb.sql.session.context")

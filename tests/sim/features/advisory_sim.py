@@ -18,12 +18,13 @@ from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError
 from dsdb.sql.locks.lock_rows import read_leases, read_queues
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.features.advisory_sessions import LockSession, open_session
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import Model
 from tests.sim.nodes.node_faults import Faults
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 
 FAULTS = ("crash", "power", "partition", "one-way out", "link", "delays", "resets", "transfer", "storm", "wall clock")
 OUTAGES = ("power", "partition", "fast oracle", "stopped clock")

@@ -23,13 +23,14 @@ from dsdb.sql.errors import SqlError
 from dsdb.txn import flushing
 from dsdb.txn.writes import TxnWrites
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.bulk_clients import LEVELS, write_few_rows_as_blocks
 from tests.sim.nodes.clients.node_clients import Model, all_rows
 from tests.sim.nodes.clients.sql_clients import Session
 from tests.sim.nodes.node_faults import Faults
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 
 FAULTS = ("transfer", "storm", "delays", "resets")
 ROUNDS = 6

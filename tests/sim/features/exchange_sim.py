@@ -46,6 +46,7 @@ from tests.differential.peers import Outcome, spelled
 from tests.differential.planner_queries import PlannerQueries
 from tests.differential.queries import Query
 from tests.differential.schemas import Schemas
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.features.exchange_queries import OF_SESSION, READER, SETTINGS, ExchangeQueries, ExchangeTables
 from tests.sim.nodes import node_sim
@@ -53,7 +54,7 @@ from tests.sim.nodes.clients.node_clients import Model, all_rows
 from tests.sim.nodes.clients.sql_clients import Session
 from tests.sim.nodes.node_faults import MEMBERS, Faults
 from tests.sim.nodes.node_merges import MERGES
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 from tests.sim.simulated_time import freezer
 
 log = logging.getLogger("sim")

@@ -19,12 +19,12 @@ import trio
 from dsdb.sql.errors import ExclusionViolationError, SqlError
 from dsdb.sql.execute.writes import exclusions
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.features.advisory_sessions import LockSession
 from tests.sim.features.advisory_sim import FAULTS, OUTAGES, LockSimulation
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import Model
-from tests.sim.nodes.node_sim import Host
 
 RULE = "EXCLUDE USING gist (room WITH =, int4range(since, until) WITH &&)"
 TABLES = {"prompt": RULE, "deferred": f"{RULE} INITIALLY DEFERRED", "changing": RULE}

@@ -34,12 +34,13 @@ from dsdb.node.parts import NodeParts
 from dsdb.sql.errors import CannotConnectNowError
 from dsdb.storage.keys import INDEX_PREFIX_BYTES
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.features.advisory_sessions import open_session
 from tests.sim.network import BREAKS
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import COUNTERS, LISTS, Clients, Model, execute
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 
 SERVES_S = 5.0
 """Time after the break by which every host serves again, or is not ready."""

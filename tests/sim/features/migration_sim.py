@@ -12,12 +12,12 @@ from collections import Counter
 import trio
 
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.features.advisory_sessions import LockSession
 from tests.sim.features.advisory_sim import FAULTS, OUTAGES, LockSimulation
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import Model
-from tests.sim.nodes.node_sim import Host
 
 CREATE = "CREATE TABLE moved (id INT, n INT)"
 MIGRATIONS = (

@@ -26,11 +26,12 @@ from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.errors import SqlError
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.features.advisory_sessions import open_session
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import Model
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 
 ROUNDS = 3
 ROWS = 120

@@ -29,10 +29,11 @@ from dsdb.session.session import Session
 from dsdb.session.web_client import WebClient, log_in
 from dsdb.sql.errors import SqlError
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import withdrawals
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import Model, all_rows
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 from tests.sim.simulated_time import freezer
 
 OUTAGES = ("paused", "cut off", "cut off and back", "deaf and back")
@@ -105,7 +106,6 @@ class MissedChanges(Simulation):
     """One run."""
 
     async def run(self) -> Model:
-        self.tasks: dict[str, trio.lowlevel.Task] = {}
         self.findings: list[str] = []
         self.changes: list[str] = []
         self.outage, self.is_back = OUTAGES[self.seed % len(OUTAGES)], trio.Event()
@@ -121,10 +121,6 @@ class MissedChanges(Simulation):
         if self.findings:
             raise Violation(f"a node has used an old catalogue ({self.outage})\n  " + "\n  ".join(sorted(self.findings)))
         return self.model
-
-    async def live(self, host: Host, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        self.tasks[host.name] = trio.lowlevel.current_task()
-        await super().live(host, task_status=task_status)
 
     async def check_outage(self) -> None:
         log_ins: list[Probe] = []
@@ -151,7 +147,7 @@ class MissedChanges(Simulation):
 
     async def miss_changes(self) -> None:
         if self.outage == "paused":
-            freezer().freeze(self.tasks[self.absent.name])
+            freezer().freeze(self.absent.task)
         for other in [host for host in self.hosts if host is not self.absent]:
             self.network.block(other.name, self.absent.name)
             if self.outage.startswith("cut off"):
@@ -168,7 +164,7 @@ class MissedChanges(Simulation):
             for other in self.hosts:
                 self.network.reset(self.absent.name, other.name)
             self.heal()
-            freezer().thaw(self.tasks[self.absent.name])
+            freezer().thaw(self.absent.task)
             self.is_back.set()
 
     async def prepare_statements(self) -> list[tuple[str, Probe, Probe]]:

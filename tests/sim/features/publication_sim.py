@@ -23,6 +23,7 @@ import trio
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.builtin.pg_lsn import lsn_number
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.publishing.consumer import Consumer, RefusedError, Transaction, connect
 from tests.publishing.resuming_consumer import ResumingConsumer
 from tests.sim.features import feature_search
@@ -30,7 +31,7 @@ from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import Model
 from tests.sim.nodes.clients.sql_clients import Session
 from tests.sim.nodes.node_faults import Faults
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 
 FAULTS = ("crash", "power", "partition", "link", "delays", "resets", "transfer", "storm", "wall clock")
 ACCOUNTS = 12

@@ -27,12 +27,13 @@ from dsdb.txn import KvTransaction
 from dsdb.txn.reads import TxnReads
 from dsdb.txn.speculation.attempt import SpeculativeTransaction
 from tests.checkers.history import Violation
+from tests.node.hosts import Host
 from tests.sim.features import feature_search
 from tests.sim.nodes import node_sim
 from tests.sim.nodes.clients.node_clients import Model
 from tests.sim.nodes.clients.sql_clients import Session
 from tests.sim.nodes.node_faults import Faults
-from tests.sim.nodes.node_sim import Host, Simulation
+from tests.sim.nodes.node_sim import Simulation
 
 FAULTS = ("crash", "power", "partition", "one-way out", "one-way in", "link", "delays", "resets", "transfer", "storm", "slow disk", "join")
 CALM = ("transfer",)

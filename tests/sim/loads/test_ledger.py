@@ -4,7 +4,6 @@
 A change that lowers a number here is welcome: write the new number down.
 """
 
-import random
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
@@ -12,16 +11,13 @@ import pytest
 import trio
 
 from bench.ledger.counted_node import Counters
-from dsdb.env import Address, InlineDisk
-from dsdb.node.node import Node
-from dsdb.node.node_config import NodeConfig
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import INT
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.txn.commit.delegated import NodeRoute
-from tests.sim.network import SimClock, SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
+from tests.sim.slow_cluster import NODES, SlowCluster
 
 RUNS = 100
 ROWS = 2 * RUNS
@@ -45,43 +41,27 @@ class Cluster:
     """Three nodes.  All time goes by in `PAUSE_S`: messages and disks take none."""
 
     def __init__(self) -> None:
-        self.nodes: list[Node] = []
-        self.roots: dict[trio.lowlevel.Task, str] = {}
+        self.nodes = SlowCluster()
         self.session = SessionState()
+        self._leaseholder: trio.lowlevel.Task | None = None
+        """The root of the tasks of node 1."""
 
     def host_of(self, task: trio.lowlevel.Task | None) -> str:
         """Return the host of a task; the test's own tasks belong to the gateway, one of the others."""
         while task is not None:
-            if task in self.roots:
-                return self.roots[task]
+            if task is self._leaseholder:
+                return "leaseholder"
             task = None if task.parent_nursery is None else task.parent_nursery.parent_task
         return "others"
 
-    async def live(self, name: str, node: Node, *, task_status: trio.TaskStatus[None]) -> None:
-        self.roots[trio.lowlevel.current_task()] = name
-        await node.run(task_status=task_status)
-
     async def start(self, nursery: trio.Nursery) -> None:
-        network = SimNetwork(random.Random(1), delay_ms=(0, 0))
-        for number in (1, 2, 3):
-            address = Address(f"10.0.0.{number}", 7432)
-            join = (Address("10.0.0.1", 7432),) if number > 1 else ()
-            config = NodeConfig(store=None, listen=address, http=None, join=join, locality=(("zone", str(number)),))
-            node = Node(
-                config,
-                clock=SimClock(),
-                network=network.host(str(number)),
-                disk=InlineDisk(),
-                worker=InlineDisk(),
-                chance=random.Random(number),
-                engine=MemoryEngine(),
-            )
-            await nursery.start(self.live, "leaseholder" if number == 1 else "others", node)
-            self.nodes.append(node)
+        for number in NODES:
+            await self.nodes.start_node(nursery, number, MemoryEngine())
+            if number == 1:
+                (self._leaseholder,) = nursery.child_tasks
 
-    async def execute(self, text: str, *values: int, node: int = 1) -> None:
-        parts = self.nodes[node].parts
-        assert parts is not None
+    async def execute(self, text: str, *values: int, node: int = 2) -> None:
+        parts = self.nodes.parts[node]
         (statement,) = parts.executor.prepare(text)
         await parts.executor.run(self.session, statement, [Parameter(INT, value) for value in values])
 
@@ -97,8 +77,7 @@ class Cluster:
                 await trio.sleep(0.5)
 
     def is_placed(self) -> bool:
-        parts = self.nodes[0].parts
-        assert parts is not None
+        parts = self.nodes.parts[1]
         descriptors = parts.store.descriptors()
         return all(len(desc.voters) == 3 and parts.store.holds_lease(desc.range_id) for desc in descriptors)
 
@@ -165,12 +144,12 @@ def test_a_reader_at_another_node_does_not_wait_for_a_batch_of_clean_ups(monkeyp
             await cluster.fill()
             # The gateway runs these commits, as it does if their ranges have different leaseholders.
             monkeypatch.setattr(NodeRoute, "of", lambda *_: None)
-            await cluster.execute("SELECT * FROM accounts WHERE id = $1", 0, node=2)
+            await cluster.execute("SELECT * FROM accounts WHERE id = $1", 0, node=3)
             for number in range(3):
                 await cluster.transfer(number)
-            began, counters = trio.current_time(), cluster.nodes[1].parts.txn_counters
+            began, counters = trio.current_time(), cluster.nodes.parts[2].txn_counters
             assert counters.finishes_batched == 2
-            await cluster.execute("SELECT * FROM accounts WHERE id = $1", 2, node=2)
+            await cluster.execute("SELECT * FROM accounts WHERE id = $1", 2, node=3)
             assert trio.current_time() - began < PAUSE_S
             assert counters.finishes_hurried == 1
             nursery.cancel_scope.cancel()

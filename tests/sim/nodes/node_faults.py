@@ -71,7 +71,8 @@ from tests.sim.nodes.node_merges import MERGES
 from tests.sim.rare_events import counters_of
 
 if TYPE_CHECKING:
-    from tests.sim.nodes.node_sim import Host, Simulation
+    from tests.node.hosts import Host
+    from tests.sim.nodes.node_sim import Simulation
 
 FAILOVER_S = 4.0
 """Simulated time after the fault of one host within which the others must serve every range."""

@@ -24,7 +24,8 @@ from dsdb.store.state.stored_state import ReplicaKeys, read_replicated
 from tests.checkers.history import Violation
 
 if TYPE_CHECKING:
-    from tests.sim.nodes.node_sim import Host, Simulation
+    from tests.node.hosts import Host
+    from tests.sim.nodes.node_sim import Simulation
 
 SETTLE_S = 60.0
 """Simulated time after the last fault within which all ranges must have their replicas again."""

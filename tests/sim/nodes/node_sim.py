@@ -20,24 +20,21 @@ Invariants:
 
 import random
 from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
 from dsdb.env import Address
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.node.node import Node
-from dsdb.node.node_config import NodeConfig
 from dsdb.sql.errors import CannotConnectNowError, SerializationError, UnknownOutcomeError
-from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.errors import StorageError
 from tests.checkers import listappend, timestamps
 from tests.checkers.history import Violation, refuse
 from tests.checkers.large_values import check_large_values, stored_names
-from tests.sim.network import SimClock, SimNetwork
+from tests.node.hosts import Host, Hosts
+from tests.sim.disks import SimDisk
+from tests.sim.network import SimClock
 from tests.sim.nodes.clients.bulk_clients import BULK, BULK_TABLES, write_few_rows_as_blocks
 from tests.sim.nodes.clients.column_clients import COLUMN_TABLES, COLUMNS
 from tests.sim.nodes.clients.ddl_clients import DDL_TABLES
@@ -54,8 +51,6 @@ from tests.sim.nodes.node_merges import MERGES, EagerMerges, check_structure
 from tests.sim.rare_events import Hooks
 from tests.sim.simulated_time import EventHeap, run_simulation
 
-T = TypeVar("T")
-
 SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES, NUMBER_TABLES, TICKET_TABLES, BULK_TABLES)
 """Statements for each kind of client."""
 HOSTS = 3
@@ -65,65 +60,23 @@ DEAD_AFTER_S = 3.0
 """A host that is silent for so long is replaced if there is a fourth one."""
 LATE_S = 3.0
 """Simulated time before the final checks, in which late requests of dead hosts may still do harm."""
-
-
-@dataclass
-class Host:
-    """A machine.  Its engine and clock survive crashes of its node."""
-
-    name: str
-    address: Address
-    engine: MemoryEngine
-    clock: SimClock
-    disk: "SimDisk"
-    worker: "SimDisk"
-    """Runs the node's worker threads, such as folding."""
-    node: Node | None = None
-    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
-    died: trio.Event = field(default_factory=trio.Event)
-    is_up: bool = False
-
-
 FOLDS = 0.6
 """Share of the seeds in which nodes fold a few rows at a time, and soon."""
 
 
-class SimDisk:
-    """Runs calls in the event loop after a random delay, as a disk would."""
-
-    def __init__(self, chance: random.Random) -> None:
-        self._chance = chance
-        self.slowness = 1
-
-    async def run(self, call: Callable[[], T]) -> T:
-        with trio.CancelScope(shield=True):
-            await trio.sleep(self._chance.choice((0.0005, 0.001, 0.002, 0.01)) * self.slowness)
-        return call()
-
-    def try_run_inline(self, call: Callable[[], object]) -> bool:
-        is_prompt = self.slowness == 1 and self._chance.random() < 0.5
-        if is_prompt:
-            call()
-        return is_prompt
-
-    def close(self) -> None:
-        pass
-
-
-class Simulation:
+class Simulation(Hosts):
     """One run."""
 
     def __init__(self, seed: int, seconds: float, mix: Mix, hooks: Hooks, model: Model, keep: Path | None = None) -> None:
+        super().__init__(seed, delay_ms=mix.delay_ms, dead_after_s=DEAD_AFTER_S)
         self.seed = seed
         self.keep = keep
-        self.chance = random.Random(seed)
         self.fold_chance = random.Random(f"folding {seed}")
         """Separate, so that folding does not change the other random choices of a seed."""
         self.seconds = seconds
         self.mix = mix
         self.hooks = hooks
         self.model = model
-        self.network = SimNetwork(self.chance, delay_ms=mix.delay_ms)
         self.hosts: list[Host] = []
         self.ranges = 2 + COUNTERS + sum(SPLITS[kind] for kind in mix.clients if kind in SPLITS) + SCHEMA_SPLITS * (SCHEMA in mix.clients)
         """Number of ranges after the set-up: the system range, one for all tables, and one more for each split."""
@@ -131,7 +84,6 @@ class Simulation:
         self.merges = EagerMerges(hooks, seed) if MERGES in mix.faults else None
         self.schema: SchemaClients | None = None
         """The clients that change tables, once clients run."""
-        self.nursery: trio.Nursery
 
     async def run(self) -> Model:
         async with trio.open_nursery() as self.nursery:
@@ -160,57 +112,27 @@ class Simulation:
     async def add_host(self) -> None:
         number = len(self.hosts) + 1
         clock = SimClock(drift=self.chance.choice((-0.002, 0, 0.002)), offset_s=self.chance.random() * 1000)
-        host = Host(f"h{number}", Address(f"10.0.0.{number}", 7432), MemoryEngine(), clock, SimDisk(self.chance), SimDisk(self.fold_chance))
+        disk, worker = SimDisk(self.chance), SimDisk(self.fold_chance)
+        host = Host(f"h{number}", Address(f"10.0.0.{number}", 7432), clock=clock, disk=disk, worker=worker)
         self.hosts.append(host)
         await self.start(host)
 
-    async def start(self, host: Host) -> None:
-        with trio.fail_after(60):
-            await self.nursery.start(self.live, host)
-
     async def live(self, host: Host, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Run a host's node until it dies."""
+        """Run a host's node until it is killed.  Raises Violation if it ends before that."""
         # A node that was a member can restart without `join`.
         is_told = host.node is None or self.chance.random() < 0.5
-        join = (self.hosts[0].address,) if is_told and host is not self.hosts[0] else ()
-        host.node = node = Node(
-            NodeConfig(store=None, listen=host.address, http=None, join=join, dead_after_s=DEAD_AFTER_S),
-            clock=host.clock,
-            network=self.network.host(host.name),
-            disk=host.disk,
-            worker=host.worker,
-            chance=random.Random(self.chance.getrandbits(64)),
-            engine=host.engine,
-        )
-        died = host.died = trio.Event()
-        with trio.CancelScope() as host.scope:
-            try:
-                async with trio.open_nursery() as nursery:
-                    await nursery.start(node.run)
-                    host.is_up = True
-                    task_status.started()
-                    await node.ended.wait()
-            except* StorageError:
-                # A killed node loses its disk, so only a live one must not see errors.
-                if not died.is_set():
-                    raise
-        if not died.is_set() and not self.nursery.cancel_scope.cancel_called:
+        join = self.hosts[:1] if is_told and host is not self.hosts[0] else []
+        was_killed = await super().live(host, *join, task_status=task_status)
+        if not was_killed and not self.nursery.cancel_scope.cancel_called:
             raise Violation(f"the node of {host.name} ended by itself")
 
     def kill(self, host: Host, *, is_silent: bool = False) -> None:
-        """Kill a host.  is_silent: it loses power, so its peers get no resets."""
+        """Count the events of a host, and kill it."""
         self.count(host)
         if self.schema is not None and (changer := self.schema.changer) is not None:
             self.model.events["rare: host died during a schema change"] += 1
             self.model.events["rare: node of a schema change died"] += changer is host.node
-        host.engine = host.engine.crash(self.chance)  # first, so that later writes of the dying node are lost
-        host.is_up = False
-        host.died.set()
-        host.scope.cancel()
-        if is_silent:
-            self.network.silence(host.name)
-        else:
-            self.network.cut(host.name)
+        super().kill(host, is_silent=is_silent)
 
     def count(self, host: Host) -> None:
         """Add a node's statistics to the events of the run."""

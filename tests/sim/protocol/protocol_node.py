@@ -9,7 +9,7 @@ cancellation ends at its next use of the clock, the disk or the network.
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 import trio
@@ -41,13 +41,12 @@ from dsdb.store.state.stored_state import INITIAL_INDEX, INITIAL_TERM, Applied, 
 from dsdb.txn import ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters, attempt_ids
 from dsdb.txn.locking.deadlocks import WAITS, DeadlockDetector
 from tests.checkers.history import Violation
+from tests.sim.disks import SimDisk
 from tests.sim.protocol.protocol_network import HostDied, Network, Wire
 from tests.sim.simulated_time import EventHeap, freezer
 
-T = TypeVar("T")
 LAYOUT = RowLayout(layout_id=1, columns=(LayoutColumn(column_id=1, kind=Kind.BYTES),))
 """Layout of the rows that clients write."""
-SYNC_S = (0.0005, 0.001, 0.002, 0.01)
 
 
 class HostClock:
@@ -85,28 +84,6 @@ class _LifeClock:
 
     def wall_ms(self) -> int:
         return self._clock.wall_ms()
-
-
-class SimDisk:
-    """Runs calls in the event loop after a random delay, as a disk would."""
-
-    def __init__(self, chance: random.Random) -> None:
-        self._chance = chance
-        self.slowness = 1
-
-    async def run(self, call: Callable[[], T]) -> T:
-        with trio.CancelScope(shield=True):
-            await trio.sleep(self._chance.choice(SYNC_S) * self.slowness)
-        return call()
-
-    def try_run_inline(self, call: Callable[[], object]) -> bool:
-        is_prompt = self.slowness == 1 and self._chance.random() < 0.5
-        if is_prompt:
-            call()
-        return is_prompt
-
-    def close(self) -> None:
-        pass
 
 
 @dataclass

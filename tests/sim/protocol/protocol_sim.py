@@ -43,6 +43,7 @@ from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.txn.commit import delegated
 from tests.checkers.history import Violation
 from tests.checkers.large_values import check_large_values
+from tests.sim.disks import SimDisk
 from tests.sim.protocol.change_events import ChangeEvents
 from tests.sim.protocol.change_faults import ChangeFaults
 from tests.sim.protocol.detached_rows import LARGE
@@ -57,7 +58,7 @@ from tests.sim.protocol.protocol_faults import Faults, Mix, draw
 from tests.sim.protocol.protocol_ingest import IngestClients
 from tests.sim.protocol.protocol_members import differing
 from tests.sim.protocol.protocol_network import Network
-from tests.sim.protocol.protocol_node import Host, HostClock, SimDisk, SimNode, elastic, folding, found, found_empty, store_config
+from tests.sim.protocol.protocol_node import Host, HostClock, SimNode, elastic, folding, found, found_empty, store_config
 from tests.sim.protocol.protocol_watch import Watch
 from tests.sim.protocol.queue_clients import QueueClients
 from tests.sim.rare_events import Hooks
