@@ -4,6 +4,7 @@
     └ equal ┘ └── equal ─┘  └ range ┘  └ residual: no key column narrows behind a range
 
     a = 1 AND (b > $1 OR b = $1 AND c > $2)        two branches: a = 1 AND b > $1, and a = 1 AND b = $1 AND c > $2
+    (a < 5 OR a > 9) AND a <> 2                    four branches, one for each pair; three of them have rows
 
 `key_access` reads the constraints of the conditions, once for each plan.  `KeyAccess.spans` computes the spans for given parameters,
 and `KeyAccess.finder` generates a function that does the same for a plan that runs often.  That function also tests the value of an
@@ -21,15 +22,15 @@ from __future__ import annotations  # each plan makes closures, which would eval
 import itertools
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from decimal import Decimal
 from functools import partial
-from typing import Any
+from typing import Any, TypeAlias
 
 import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.errors import NumericOutOfRangeError, SqlError
 from dsdb.sql.ir.evaluate import ScalarWriter, compile_scalar, leaf_of, row_maker
 from dsdb.sql.ir.properties import has_unseen_spellings, is_harmless
 from dsdb.sql.ir.relational import own_nodes
@@ -62,10 +63,17 @@ SPANS_MAX = 4_096
 """Spans of one access; where IN lists multiply to more, the last column stays in the residual."""
 _DEPTH_MAX = 4
 """ORs inside the branches of others that are still divided into branches."""
+_COMBINED_BRANCHES_MAX = 8
+"""Several ORs narrow one access only if their branches have at most so many combinations."""
+_BOUNDING_BRANCHES_MAX = 16
+"""Longest OR from which the bounds of blocks are computed."""
 _SEARCHES_MAX = 64
 """Longest IN whose values each become a branch, because a search must find their bounds."""
 _WRITTEN_BRANCHES_MAX = 4
 """Branches that a generated function has."""
+
+_Extent: TypeAlias = tuple[Any, Any]
+"""The least and the greatest value that a column may have, each None if there is no such bound."""
 
 
 class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
@@ -167,20 +175,28 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     def bounds(self, parameters: Sequence[Datum]) -> tuple[ColumnBound, ...]:
         """Return bounds of other columns, by which a scan may skip blocks; the conditions stay in the residual."""
+        extents = [(each.position, _extent(each, self.table, parameters)) for each in self.bounding]
+        for position, branches in self._bounding_branches:
+            # The query may never evaluate the value of a later branch.
+            with suppress(SqlError):
+                extents.append((position, _hull([[_extent(each, self.table, parameters) for each in own] for own in branches])))
         found = []
-        for constraint in self.bounding:
-            column = self.table.columns[constraint.position]
-            values = [_boundable(each, column.type.unkeyed) for value in constraint.values for each in values_for(value, parameters)]
-            if values:
-                sides = [None, None] if None in values else [min(values), max(values)]
-            else:
-                ends = [limit and limit(parameters) for limit in (constraint.lower, constraint.upper)]
-                sides = [None if end is None else _boundable(end.value, column.type) for end in ends]
-            if sides != [None, None]:
+        for position, sides in extents:
+            if sides != (None, None):
+                column = self.table.columns[position]
                 is_decimal = column.type.name is TypeName.DECIMAL
                 low, high = [str(side) if is_decimal and side is not None else side for side in sides]
                 found.append(ColumnBound(column.column_id, low, high, is_decimal))
         return tuple(found)
+
+    @cached_property
+    def _bounding_branches(self) -> list[tuple[int, list[list[Constraint]]]]:
+        """The position of each column that all branches of a residual OR constrain, with the constraints of each branch on it."""
+        found = []
+        for node in self.residual:
+            if isinstance(node, Or) and len(disjuncts_of(node)) <= _BOUNDING_BRANCHES_MAX and not _among([node], self.taken):
+                found += _constraints_of_branches(ConstraintReader(self.table, self.columns), node)
+        return found
 
     def spans(self, parameters: Sequence[Datum]) -> tuple[Span, ...]:
         """Return the spans for these parameters.  Raises NumericOutOfRangeError on a value that no key can hold."""
@@ -324,6 +340,32 @@ def is_one_value(values: Sequence[Value]) -> bool:
     return len(values) == 1 and not isinstance(values[0], Items)
 
 
+def _constraints_of_branches(reader: ConstraintReader, node: Or) -> list[tuple[int, list[list[Constraint]]]]:
+    """Group the constraints of an OR's branches by the columns that all of them constrain; none if the OR is a constraint itself."""
+    if reader.read(node)[1] is not None:
+        return []
+    branches = [[found for _, found in map(reader.read, conjuncts_of(each)) if found is not None] for each in disjuncts_of(node)]
+    positions = set.intersection(*[{each.position for each in own} for own in branches])
+    return [(at, [[each for each in own if each.position == at] for own in branches]) for at in sorted(positions)]
+
+
+def _extent(constraint: Constraint, table: TableDescriptor, parameters: Sequence[Datum]) -> _Extent:
+    type_ = table.columns[constraint.position].type
+    values = [_boundable(each, type_.unkeyed) for value in constraint.values for each in values_for(value, parameters)]
+    if values:
+        return (None, None) if None in values else (min(values), max(values))
+    ends = [limit and limit(parameters) for limit in (constraint.lower, constraint.upper)]
+    low, high = [None if end is None else _boundable(end.value, type_) for end in ends]
+    return low, high
+
+
+def _hull(branches: Sequence[Sequence[_Extent]]) -> _Extent:
+    """Return the extent of the values that lie within all extents of some branch."""
+    lows: list[Any] = [max([low for low, _ in own if low is not None], default=None) for own in branches]
+    highs: list[Any] = [min([high for _, high in own if high is not None], default=None) for own in branches]
+    return None if None in lows else min(lows), None if None in highs else max(highs)
+
+
 def _boundable(value: Datum, column_type: SqlType) -> Any:
     """Return a value of a type whose bounds blocks store in SQL's order; None for other types."""
     name = column_type.name
@@ -367,27 +409,39 @@ def skipping_access(constraints: ConstraintReader, access: KeyAccess) -> KeyAcce
 
 
 def _access(constraints: ConstraintReader, conjuncts: Sequence[Conjunct], depth: int, skipped: int | None = None) -> KeyAccess:
-    """Return the best of the access by all constraints, and those by the branches of one OR."""
+    """Return the best of the access by all constraints, and those by the branches of ORs."""
     best = plain = _box(constraints, conjuncts, skipped)
     if plain.is_point or depth >= _DEPTH_MAX:
         return plain
+    used: list[Scalar] = []
     for node, constraint in conjuncts:
-        if constraint is not None:
+        if constraint is not None or (found := _by_branches(constraints, conjuncts, plain, node, (), depth)) is None:
             continue
-        branches: list[KeyAccess] = []
-        is_exact, count = True, 0
-        for own in _alternatives(node):
-            constrained = [(each, found) for each, found in conjuncts if found is not None]
-            branch = _access(constraints, [*constrained, *map(constraints.read, own)], depth + 1, skipped)
-            count += sum(math.prod(map(_count, each.equal)) for each in branch.branches or [branch])
-            if count > SPANS_MAX or not (_among(own, branch.taken) and branch.rank >= plain.rank):
-                break
-            is_exact &= not _among(own, branch.residual)
-            branches.append(branch)
-        else:
-            if branches and (best is plain or min(each.rank for each in branches) > best.rank):
-                best = _with_branches(plain, node, branches, is_exact=is_exact, conjuncts=[each for each, _ in conjuncts])
+        if best is plain or found.rank > best.rank:
+            best, used = found, [node]
+        elif found.rank == best.rank and len(found.branches) * len(best.branches) <= _COMBINED_BRANCHES_MAX:
+            # The rank does not tell which of the two narrows more, so both do.
+            both = _by_branches(constraints, conjuncts, plain, node, used, depth)
+            if both is not None and both.rank >= best.rank and all(_among([each], both.taken) for each in used):
+                best, used = both, [*used, node]
     return best
+
+
+def _by_branches(
+    constraints: ConstraintReader, conjuncts: Sequence[Conjunct], plain: KeyAccess, node: Scalar, others: Sequence[Scalar], depth: int
+) -> KeyAccess | None:
+    """Return the access by the branches of an OR; None unless each of them narrows it.  others: ORs that divide each branch further."""
+    branches: list[KeyAccess] = []
+    is_exact, count = True, 0
+    for own in _alternatives(node):
+        constrained = [(each, found) for each, found in conjuncts if found is not None]
+        branch = _access(constraints, [*constrained, *map(constraints.read, (*own, *others))], depth + 1, plain.skipped)
+        count += sum(math.prod(map(_count, each.equal)) for each in branch.branches or [branch])
+        if count > SPANS_MAX or not (_among(own, branch.taken) and branch.rank >= plain.rank):
+            return None
+        is_exact &= not _among(own, branch.residual)
+        branches.append(branch)
+    return _with_branches(plain, node, branches, is_exact=is_exact, conjuncts=[each for each, _ in conjuncts]) if branches else None
 
 
 def _with_branches(

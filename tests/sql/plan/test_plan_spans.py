@@ -85,6 +85,9 @@ def access_of(condition: str, table: TableDescriptor = ABC, parameters: Sequence
         ("(a, b) > (1, 2)", 2, 0),
         ("a = 1 AND b = 2 AND c LIKE 'x%'", 1, 1),
         ("a <> 1", 2, 0),
+        ("a <> 1 AND a <> 5", 3, 0),
+        ("(a < 20 OR a > 80) AND (a < 1 OR a > 99)", 2, 0),
+        ("a <> 1 AND a <> 3 AND a <> 5 AND a <> 7", 4, 1),
         ("a = 1 OR b = 2", 1, 1),
         ("NOT (a = 1)", 1, 1),
         ("(a, b) IN ((1, 2), (3, 4), (1, 2))", 2, 0),
@@ -131,6 +134,21 @@ def test_the_number_of_spans_of_several_lists_is_bounded() -> None:
     assert SPANS_MAX < 100 * 100
     assert len(access.spans(())) == 100
     assert len(access.residual) == 1
+
+
+@pytest.mark.parametrize(
+    ("condition", "bounds"),
+    [
+        ("(d, b) < (7, 2)", [(4, None, 7)]),
+        ("d BETWEEN 3 AND 5 OR (d = 9 AND b = 1)", [(4, 3, 9)]),
+        ("d < 3 OR d > 5", []),
+        ("d < 3 OR d IS NULL", []),
+        ("d < 3 OR b = 1", []),
+        ("d < 3 OR d < 1 / $1", []),
+    ],
+)
+def test_an_or_bounds_the_columns_that_all_its_branches_bound(condition: str, bounds: list[tuple[int, int | None, int]]) -> None:
+    assert [(each.column_id, each.low, each.high) for each in access_of(condition, parameters=[INT]).bounds((0,))] == bounds
 
 
 def test_without_conditions_the_span_has_all_keys() -> None:
@@ -191,7 +209,12 @@ def test_spans_and_remaining_condition_select_the_same_rows(parts: list[str], ta
     assert all(one.end <= other.start for one, other in itertools.pairwise(spans))
     wanted = compile_scalar(whole, POSITIONS)
     residual = [compile_scalar(part, POSITIONS) for part in access.residual]
+    bounds = access.bounds(())
     for row in ROWS:
         key = rows_of(table).key(row)
         is_found = any(span.contains(key) for span in spans) and all(condition(row, ()) for condition in residual)
         assert is_found == bool(wanted(row, ())), (parts, row)
+        for bound in bounds if is_found else ():
+            value = row[bound.column_id - 1]
+            assert bound.low is None or bound.low <= value, (parts, row)
+            assert bound.high is None or value <= bound.high, (parts, row)
