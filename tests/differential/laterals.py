@@ -47,4 +47,7 @@ OTHERS = (
     "SELECT a.id, s.n FROM blobs@@ a, LATERAL "
     "(SELECT rank() OVER (PARTITION BY b.i, b.b ORDER BY b.id) AS n FROM numbers@@ b WHERE b.i = a.i ORDER BY b.i, b.id LIMIT 3) s",
     "SELECT count(*), sum(s.n) FROM blobs@@ a, LATERAL (SELECT * FROM numbers@@ b WHERE b.i = a.i ORDER BY b.x) s",
+    "SELECT a.id, s.c FROM blobs@@ a, LATERAL (SELECT i, count(*) AS c FROM numbers@@ b WHERE b.i = a.i GROUP BY i) s WHERE s.i <> 1",
+    "SELECT a.id, s.id FROM blobs@@ a, LATERAL (SELECT * FROM numbers@@ b WHERE b.i = a.i AND b.i >= 0 ORDER BY b.id LIMIT 2) s "
+    "WHERE s.i IN (SELECT i FROM moments@@)",
 )

@@ -100,6 +100,62 @@ def rejects_nulls(condition: Scalar, names: Set[str]) -> bool:
     return rejects_null(condition, lambda node: column_of(node) in names)
 
 
+def imply_before_laterals(node: Relational, context: Context) -> Relational:
+    """Test a condition on a column of a LATERAL also for the outer column that it equals.  The LATERAL then runs for fewer rows.
+
+    FROM a, LATERAL (SELECT k, count(*) FROM b WHERE k = a.id GROUP BY k) s WHERE s.k < 9     ─▶   … AND a.id < 9
+
+    An IN with a sub-query moves to the outer column, because a copy would run the sub-query twice.
+    """
+    if not isinstance(node, Select) or not node.joins or any(join.side.extends_left for join in node.joins):
+        return node
+    equal, conditions, before = dict[str, ColumnRef](), list[Scalar](), set(node.items[0].columns)
+    for item, side, _ in node.joins:
+        if side is JoinSide.INNER and isinstance(item, Derived) and isinstance(item.query, Select):
+            inner = _conditions_for_any_row(item.query, context)
+            equal |= _equal_outer_columns(item.query, inner, before)
+            conditions += inner
+        before.update(item.columns)
+    if not equal or context.reaches_effects(node):
+        return node
+    implied = _for_equal_columns([*conditions, *_certain_conditions(node, context)], equal)
+    where = changed(node.where, lambda parts: [_with_equal_subject(each, equal, before) for each in parts])
+    return replace(node, where=conjunction([*conjuncts_of(where), *implied])) if implied or where is not node.where else node
+
+
+def _conditions_for_any_row(select: Select, context: Context) -> list[Scalar]:
+    """Return conditions that a row of FROM must satisfy before a SELECT gives any row."""
+    has_total = is_grouped(select) and not group_columns(select)
+    return [] if has_total or any(join.side.extends_left for join in select.joins) else _certain_conditions(select, context)
+
+
+def _equal_outer_columns(lateral: Select, conditions: Sequence[Scalar], outer: Set[str]) -> dict[str, ColumnRef]:
+    """Return the outer column that some conditions make equal to a column of a LATERAL's FROM, or to one of its outputs."""
+    own = set(lateral.item_columns)
+    found = {
+        side.name: column(other.name, other.type, nullable=True)
+        for each in conditions
+        for side, other in _equated(each)
+        if side.name in own and isinstance(other, ColumnRef) and other.name in outer
+        if side.type == other.type and side.type.has_plain_equality
+    }
+    return found | {name: found[value.name] for name, value in lateral.outputs if isinstance(value, ColumnRef) and value.name in found}
+
+
+def _for_equal_columns(conditions: Sequence[Scalar], equal: Mapping[str, ColumnRef]) -> list[Scalar]:
+    """Return the conditions on one of some columns that cannot fail, each for the column that equals it."""
+    usable = [each for each in conditions if len(names := column_names([each])) == 1 and names <= equal.keys() and is_harmless(each)]
+    return [with_columns(each, equal).with_type(BOOL) for each in usable]
+
+
+def _with_equal_subject(condition: Scalar, equal: Mapping[str, ColumnRef], own: Set[str]) -> Scalar:
+    """Replace the left side of an IN by the column that equals it, unless the sub-query names one of some columns."""
+    if not isinstance(condition, Quantified) or not condition.is_in or not own.isdisjoint(column_names([condition.rows])):
+        return condition
+    other = equal.get(column_of(condition.operands[0]) or "")
+    return condition if other is None else condition.with_operands([other, condition.rows])
+
+
 def imply_equalities(node: Relational, context: Context) -> Relational:
     """Give a column's value to the columns that a join makes equal to it.  Each table then has its own spans.
 
@@ -132,15 +188,20 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     return select
 
 
+def _certain_conditions(select: Select, context: Context) -> list[Scalar]:
+    """Return conditions that hold for all rows of a SELECT without right and full joins."""
+    joins = [join for join in select.joins if join.side is JoinSide.INNER]
+    certain = [*conjuncts_of(select.where), *[each for join in joins for each in conjuncts_of(join.on)]]
+    certain += [each for item in preserved_items(select) if isinstance(item, TableInput) for each in context.sources[item.name].filters]
+    return certain
+
+
 def _pinned_values(select: Select, context: Context, *, by_outer_rows: bool = False) -> dict[str, Scalar]:
     """Return the values that some columns have in all rows of a SELECT without right and full joins.
 
     by_outer_rows: a column of an outer query counts as a value.
     """
-    joins = [join for join in select.joins if join.side is JoinSide.INNER]
-    certain = [*conjuncts_of(select.where), *[each for join in joins for each in conjuncts_of(join.on)]]
-    certain += [each for item in preserved_items(select) if isinstance(item, TableInput) for each in context.sources[item.name].filters]
-    own, pairs = set(select.item_columns), [pair for each in certain for pair in _equated(each)]
+    own, pairs = set(select.item_columns), [pair for each in _certain_conditions(select, context) for pair in _equated(each)]
     values: dict[str, Scalar] = {side.name: other for side, other in pairs if side.name in own and isinstance(other, Constant | Parameter)}
     for side, other in pairs if by_outer_rows else ():
         if side.name in own and isinstance(other, ColumnRef) and other.name not in own:

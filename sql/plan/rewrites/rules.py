@@ -36,6 +36,7 @@ from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
 from dsdb.sql.plan.rewrites.filters import (
     drop_pinned_keys,
     filter_common_tables,
+    imply_before_laterals,
     imply_equalities,
     imply_in_sub_queries,
     imply_not_null,
@@ -87,6 +88,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     # Conditions reach only the tables that no outer join extends.
     (make_joins_inner, _JOINS),
     (derive_from_disjunctions, _INTRICATE),
+    (imply_before_laterals, _DERIVED),
     (imply_equalities, _JOINS),
     (drop_pinned_keys, _JOINS | _WINDOWS),
     (push_filters, _JOINS | _CLAUSES),

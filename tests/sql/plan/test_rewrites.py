@@ -48,6 +48,12 @@ EFFECTS = [
         "SELECT u.id, p.id FROM users u, LATERAL (SELECT * FROM posts WHERE author = u.id ORDER BY stars) p WHERE p.id = 7 ORDER BY p.id",
         "(posts.author = id)",
     ),
+    (
+        "imply_before_laterals",
+        "rows",
+        "SELECT n FROM users u, LATERAL (SELECT author, count(*) AS n FROM posts WHERE author = u.id GROUP BY 1) p WHERE author > 17",
+        "(id > 17)",
+    ),
     ("remove_unused_matches", "engine", "SELECT DISTINCT u.name FROM users u JOIN posts p ON p.tenant = u.tenant", "EXISTS"),
     ("inline_values", "rows", "SELECT id FROM posts WHERE author = (SELECT 3)", "(author = 3)"),
     ("unpack_arrays", "rows", "SELECT id FROM posts WHERE stars = ANY (ARRAY(SELECT size FROM tasks))", "Unique"),
@@ -193,6 +199,13 @@ EFFECTS = [
 
 TRAPS = [
     "SELECT id FROM signed WHERE stars = 1",
+    "SELECT u.id, n FROM users u, LATERAL (SELECT count(*) AS n FROM posts WHERE author = u.id AND author < 3) p",
+    "SELECT u.id, n FROM users u, LATERAL (SELECT count(*) AS n FROM posts WHERE author = u.id AND author < 3 GROUP BY ROLLUP (stars)) p",
+    "SELECT u.id, a FROM users u LEFT JOIN LATERAL (SELECT author AS a FROM posts WHERE author = u.id AND author < 3 LIMIT 1) p ON true",
+    "SELECT u.id, a FROM users u, LATERAL "
+    "(SELECT DISTINCT author AS a FROM tasks t LEFT JOIN posts ON author = u.id AND author < 3 WHERE t.id = 1) p",
+    "SELECT t.id, a FROM tasks t LEFT JOIN users u ON u.id = t.owner, "
+    "LATERAL (SELECT DISTINCT author AS a FROM posts WHERE author = u.id) p WHERE a IS NULL OR a NOT IN (2, 3)",
     "SELECT p.id FROM posts p LEFT JOIN users u ON u.tenant = p.tenant WHERE p.id < 4",
     "SELECT p.id FROM posts p LEFT JOIN totals t ON t.author = p.author WHERE p.id < 9",
     "SELECT id, place FROM ranked WHERE stars = 2",
