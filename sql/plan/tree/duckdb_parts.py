@@ -39,6 +39,7 @@ from dsdb.sql.plan.operators import (
     Estimate,
     Filter,
     HashJoin,
+    JoinKind,
     KeySearch,
     Limit,
     NestedLoop,
@@ -287,9 +288,11 @@ def _may_begin_empty(plan: Operator) -> bool:
         if not isinstance(plan, Unary):
             return False
         plan = plan.inner if isinstance(plan, HashJoin) and not plan.builds_late else plan.source
+    is_joined = False
     while isinstance(plan, Unary) and not isinstance(plan, Aggregate | Filter):
+        is_joined = is_joined or (isinstance(plan, HashJoin | NestedLoop) and plan.kind is JoinKind.INNER)
         plan = plan.source
-    return not isinstance(plan, Aggregate | Values)
+    return is_joined if isinstance(plan, Values) else not isinstance(plan, Aggregate)
 
 
 def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:

@@ -7,7 +7,7 @@
 Tables of which the conditions pin one row come first.  Then the search adds one item after another: by a nested loop that passes the
 join's columns into the item's plan, where they may pin a key; by a hash join; or by a merge join.  It keeps the cheapest plan for each set
 of items [Selinger et al., 1979], and of many sets only the cheapest ones.  If only the first rows are wanted, it searches again for the
-plan that gives those soonest.
+plan that gives those soonest.  If that is costly too, it tries to take the order from other items, whose columns the joins make equal.
 
 Invariants:
 - Each condition is tested once.  A volatile one is tested last, for each joined row.
@@ -15,7 +15,7 @@ Invariants:
 """
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -63,6 +63,10 @@ MERGED_ROWS_MIN = 100
 """A merge join is not tried if fewer rows are wanted of its source."""
 ITEMS_PLANNED_MAX = 400
 """Plans for items that the planner makes for a statement, before it leaves the query to DuckDB."""
+EQUAL_ORDER_COST_MIN = 1_000.0
+"""If the first rows in an order cost less, the search does not try to take the order from another item."""
+EQUAL_ORDER_GAIN = 2.0
+"""The plan with another item's order must be so many times cheaper.  That item may repeat a value of the order very often."""
 LATE_BUILD_COST_MIN = 100.0
 """A hash join runs a cheaper inner plan before its source, so that one message can bring the rows of both."""
 LATE_VALUE_SHARE = 0.9
@@ -224,8 +228,23 @@ class _JoinSearch:
 
     def best(self, request: Request) -> Operator:
         """Return the cheapest plan that the search finds.  Raises DuckdbOnlyError, NoOrderError."""
+        if not request.order:
+            return self._searched(request)
+        best, least = None, math.inf
+        for order in self._equal_orders(request):
+            with suppress(NoOrderError):
+                plan = self._searched(request._replace(order=order))
+                if (cost := plan.estimate.cost_of_first(request.rows)) * EQUAL_ORDER_GAIN < least or best is None:
+                    best, least = plan, cost
+            if least <= EQUAL_ORDER_COST_MIN:
+                break
+        if best is None:
+            raise NoOrderError
+        return best
+
+    def _searched(self, request: Request) -> Operator:
+        """Do the same, and take the order from the item whose columns it names."""
         self._share, self._order = 1.0, ()
-        request = request._replace(order=self._of_one_item(request.order)) if len(request.order) > 1 else request
         nothing = _Joined(None, frozenset(), tuple(range(len(self._items))), self._conditions)
         if self._items[1].kind is JoinKind.FULL:
             if request.order:
@@ -242,24 +261,33 @@ class _JoinSearch:
         self._share = request.rows / whole.estimate.rows
         return min(whole, self._completed(start), key=lambda plan: plan.estimate.cost_of_first(request.rows))
 
-    def _of_one_item(self, order: Order) -> Order:
-        """Write an order by columns of several items with those of its last item alone, if the joins make them equal.
+    def _equal_orders(self, request: Request) -> Iterator[Order]:
+        """Yield a request's order for the item of its last key.  If only the first rows are wanted, yield it for the other items too."""
+        last = next((item for item in self._items if column_of(request.order[-1].value) in item.names), None)
+        yield (last and self._of_one_item(request.order, last.names)) or request.order
+        for item in self._items if self._scope.is_trial and request.rows < ALL_ROWS else ():
+            # A further search must not use up the plans that the rest of the statement needs.
+            has_plans_left = self._scope.planning.items_planned < ITEMS_PLANNED_MAX // 2
+            if item is not last and has_plans_left and (order := self._of_one_item(request.order, item.names)):
+                yield order
+
+    def _of_one_item(self, order: Order, names: frozenset[str]) -> Order | None:
+        """Write an order with the columns of one item alone; None unless the joins make its other columns equal to these.
 
         FROM a JOIN b ON b.a_id = a.id ORDER BY a.id, b.id     ─▶   … ORDER BY b.a_id, b.id
         """
-        last = next((item.names for item in self._items if column_of(order[-1].value) in item.names), None)
-        if last is None or column_names(sorted_values(order)) <= last:
+        if column_names(sorted_values(order)) <= names:
             return order
         sides = [each.node.operands for each in self._conditions if comparator_of(each.node) is Comparator.EQ]
         equal = {
             other.name: own
             for pair in sides
             for own, other in (pair, pair[::-1])
-            if isinstance(other, ColumnRef) and other.name not in last
-            if column_of(own) in last and have_one_equality(own.type, other.type)
+            if isinstance(other, ColumnRef) and other.name not in names
+            if column_of(own) in names and have_one_equality(own.type, other.type)
         }
         found = with_sorted_values(order, lambda value: equal.get(column_of(value) or "", value))
-        return found if column_names(sorted_values(found)) <= last else order
+        return found if column_names(sorted_values(found)) <= names else None
 
     def _with_lookups(self, joined: _Joined, but: int | None = None) -> _Joined:
         """Join the tables of which the conditions pin one row, each after those that give its key.  No other order is much cheaper."""
@@ -358,9 +386,42 @@ class _JoinSearch:
             if not plans:
                 raise NoOrderError
             plan = plans[0] if len(plans) == 1 else min(plans, key=self._cost)
+            plan = self._with_unrelated_keys(plan, outer, joined.names, item, on)
             plan = self._with_skipped_rows(plan, outer, item, on) if self._order and not outer.estimate.is_single else plan
         left = tuple([condition for condition in joined.conditions if not condition.names <= names])
         return _Joined(filtered(plan, _nodes(after), self._scope), names, tuple([each for each in joined.items if each != at]), left)
+
+    def _with_unrelated_keys(
+        self, join: Operator, outer: Operator, joined: frozenset[str], item: _Item, on: Sequence[_Condition]
+    ) -> Operator:
+        """Lower the rows of a join with a table whose keys come from both sides of a cross join.  joined: the columns of its source.
+
+        The estimate of a scan takes the keys of an outer row to belong together, as the columns of a foreign key do.
+        """
+        planning = self._scope.planning
+        if len(on) < 2 or outer.estimate.is_single or item.kind is not JoinKind.INNER or planning.options.expects_common_values:
+            return join
+        keys = [each.names for each in on if comparator_of(each.node) is Comparator.EQ and each.names & joined and each.names & item.names]
+        source = planning.sources[item.node.name] if isinstance(item.node, TableInput) else None
+        if len(keys) < 2 or source is None or not source.is_stored or (statistics := planning.statistics_of(source.table)) is None:
+            return join
+        linked = self._linked(keys[0] & joined, joined)
+        if not (others := [key for key in keys if key.isdisjoint(linked)]):
+            return join
+        combinations = self._most_values([key for key in keys if key not in others]) * self._most_values(others)
+        rows = max(outer.estimate.rows * statistics.rows / combinations, 1.0)
+        return msgspec.structs.replace(join, estimate=join.estimate._replace(rows=min(rows, join.estimate.rows)))
+
+    def _linked(self, names: frozenset[str], joined: frozenset[str]) -> frozenset[str]:
+        """Return those of the joined columns that belong to one item with some names, or that joins link to such an item."""
+        links = [*[each.names for each in self._conditions], *[item.names | item.follows for item in self._items]]
+        while more := [link for link in links if link <= joined and link & names and not link <= names]:
+            names = names.union(*more)
+        return names
+
+    def _most_values(self, keys: Sequence[frozenset[str]]) -> float:
+        """Return the highest number of distinct values among the columns of some keys."""
+        return max([self._scope.planning.distinct(name) or 1.0 for key in keys for name in sorted(key)])
 
     def _with_skipped_rows(self, join: Operator, outer: Operator, item: _Item, on: Sequence[_Condition]) -> Operator:
         """Raise the startup cost of a join that keeps few values of the column that orders its source.

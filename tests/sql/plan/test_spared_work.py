@@ -396,3 +396,48 @@ def test_distinct_rows_are_sorted_although_none_are_expected(database):
 def test_rows_that_wait_for_a_cached_sub_query_count_against_the_budget(database):
     query = "SELECT id FROM visits WHERE id <= 4000 AND (code = '' OR id IN (SELECT -id FROM sites WHERE id = 5)) ORDER BY id LIMIT 1"
     assert "Given Up" in plan(database, query)
+
+
+def most_runs(connection, query):
+    assert sorted(answer(connection, query, "rows")) == sorted(answer(connection, query, "engine"))
+    return max(map(int, re.findall(r"loops=(\d+)", plan(connection, query, "rows"))))
+
+
+@pytest.mark.parametrize(
+    ("lateral", "condition"),
+    [
+        ("SELECT site, count(*) FROM visits WHERE site = s.id GROUP BY site", "v.site IN (5, 200)"),
+        ("SELECT site, id FROM visits WHERE site = s.id ORDER BY id LIMIT 2", "v.site > 297"),
+        ("SELECT id FROM visits WHERE site = s.id AND site > 297 ORDER BY id LIMIT 2", "true"),
+        ("SELECT site, id FROM visits WHERE site = s.id ORDER BY id LIMIT 2", "v.site IN (SELECT seconds FROM visits WHERE id < 3)"),
+    ],
+)
+def test_a_lateral_runs_only_for_outer_rows_whose_key_can_pass(database, lateral, condition):
+    assert most_runs(database, f"SELECT s.name, v.* FROM sites s, LATERAL ({lateral}) v WHERE {condition}") == 2
+
+
+def test_a_lateral_with_effects_runs_for_all_outer_rows(database):
+    database.execute("CREATE SEQUENCE lateral_runs")
+    lateral = "SELECT id, nextval('lateral_runs') AS n FROM sites WHERE id = s.id LIMIT 1"
+    assert answer(database, f"SELECT t.n FROM sites s, LATERAL ({lateral}) t WHERE t.id = 299", "rows") == [(300,)]
+
+
+def test_the_other_side_of_an_equality_gives_the_order_if_it_has_few_values(database):
+    database.execute("CREATE TABLE marks (id int PRIMARY KEY, visit int); CREATE INDEX ON marks (visit)")
+    database.execute("INSERT INTO marks SELECT id, id % 1000 FROM visits WHERE id <= 5000; ANALYZE marks")
+    query = "SELECT v.id, count(*) FROM visits v JOIN marks m ON m.visit = v.id WHERE m.visit > 0 GROUP BY v.id ORDER BY v.id DESC LIMIT 3"
+    assert answer(database, query, "rows") == [(999, 5), (998, 5), (997, 5)]
+    assert visits_read(database, query, "rows") < 100
+
+
+def test_keys_from_both_sides_of_a_cross_join_do_not_belong_together(database):
+    database.execute("CREATE TABLE named (id int PRIMARY KEY, name text UNIQUE)")
+    database.execute("INSERT INTO named SELECT id, name FROM sites; ANALYZE named")
+    rows = "visits a JOIN visits b ON b.id = a.id JOIN named s ON s.id = b.site WHERE s.name = 'site 299'"
+    assert visits_read(database, f"SELECT a.code FROM {rows} ORDER BY a.id LIMIT 20", "rows") < 300
+
+
+def test_a_join_of_lists_without_a_common_value_spares_the_other_side(database):
+    ranked = "SELECT id, row_number() OVER (PARTITION BY seconds ORDER BY code) AS n FROM visits"
+    lists = "(VALUES (4), (7)) k (n) JOIN (VALUES (5), (8)) l (n) ON l.n = k.n"
+    assert visits_read(database, f"SELECT id FROM {lists} JOIN ({ranked}) v ON v.n = k.n") == 0
