@@ -396,8 +396,9 @@ async def _give_back(parts: NodeParts) -> None:
     if has_most_nodes():
         with trio.move_on_after(JOBS_END_S):
             async with trio.open_nursery() as nursery:
-                for runner in (parts.change_feeds, parts.schedules, parts.subscriptions, parts.row_ttl, parts.cron_jobs):
-                    nursery.start_soon(runner.stop)
+                for runner in parts.job_runners:
+                    if not runner.statements_start_jobs:  # such jobs are never released, and move only after silence
+                        nursery.start_soon(runner.stop)
     with trio.move_on_after(GIVE_BACK_S):
         await parts.sequences.stop()
         if has_most_nodes():

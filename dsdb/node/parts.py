@@ -11,6 +11,7 @@ import random
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
+from typing import Any, TypeVar
 
 import trio
 
@@ -42,6 +43,7 @@ from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
 from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs, SchemaChanges, VersionCollector, VersionHolds
 from dsdb.jobs.cron_jobs import CronJobs
 from dsdb.jobs.released_keys import ReleasedKeys
+from dsdb.jobs.runner import JobRunner
 from dsdb.jobs.subscriptions import Subscriptions
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
@@ -117,6 +119,8 @@ with deferrable_imports():
     from dsdb.tls.credentials import NodeCredentials
 
 log = logging.getLogger("dsdb.node")
+
+Runner = TypeVar("Runner", bound=JobRunner[Any])
 
 
 class NodeParts:
@@ -513,11 +517,6 @@ class NodeParts:
         self.leases.users = CatalogUsers(services)
         self.executor: StatementExecutor = StatementExecutor(services, planner)
         leads, limits = partial(self.store.holds_lease, SYSTEM_RANGE), limits_of_node(self._config.query_bytes)
-        self.schema_changes = SchemaChanges(services, planner, self._clock, leads, self.tasks)
-        self.change_feeds = ChangeFeeds(services, planner, self._clock, leads, self.tasks)
-        self.schedules = BackupSchedules(services, planner, self._clock, leads, self.tasks, self.events)
-        self.subscriptions = Subscriptions(services, planner, publishers, self._clock, leads, self.tasks, self.leases.absent_nodes)
-        self.row_ttl = RowTtlJobs(services, planner, self._clock, leads, self.tasks)
         self.released_keys = ReleasedKeys(services, leads, self._former_format)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(
@@ -534,7 +533,24 @@ class NodeParts:
         self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
         self.sessions.publisher = services
-        self.cron_jobs = CronJobs(services, planner, partial(run_scheduled, self.sessions), self._clock, leads, self.tasks)
+        self._wire_job_runners(publishers)
+
+    def _wire_job_runners(self, publishers: PostgresPublishers) -> None:
+        """Create the runner of each kind of job.  The node starts and stops all that are added here."""
+        self.job_runners: list[JobRunner[Any]] = []
+
+        def add(runner: Runner) -> Runner:
+            self.job_runners.append(runner)
+            return runner
+
+        services, planner, clock, tasks = self.services, self.planner, self._clock, self.tasks
+        leads = partial(self.store.holds_lease, SYSTEM_RANGE)
+        self.schema_changes = add(SchemaChanges(services, planner, clock, leads, tasks))
+        self.change_feeds = add(ChangeFeeds(services, planner, clock, leads, tasks))
+        self.subscriptions = add(Subscriptions(services, planner, publishers, clock, leads, tasks, self.leases.absent_nodes))
+        self.schedules = add(BackupSchedules(services, planner, clock, leads, tasks, self.events))
+        self.row_ttl = add(RowTtlJobs(services, planner, clock, leads, tasks))
+        self.cron_jobs = add(CronJobs(services, planner, partial(run_scheduled, self.sessions), clock, leads, tasks))
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:
         """Start the tasks of all parts, from the lowest layer up.  run_store: runs `Store.run`."""
@@ -560,12 +576,7 @@ class NodeParts:
             ("unfinished merges", self.bounds.merges.run),
             ("dropped tables", self.cleanup.run),
             ("imports", self.imports.run),
-            ("schema changes", self.schema_changes.run),
-            ("changefeeds", self.change_feeds.run),
-            ("subscriptions", self.subscriptions.run),
-            ("schedules", self.schedules.run),
-            ("TTL jobs", self.row_ttl.run),
-            ("cron jobs", self.cron_jobs.run),
+            *[(f"{runner.kind}s", runner.run) for runner in self.job_runners],
             ("old versions", self.version_collector.run),
             ("statistics", self.statistics.run),
             ("notifications", NotificationDelivery(self.services.listeners, self.transactions).run),

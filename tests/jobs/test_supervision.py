@@ -1,12 +1,15 @@
 """Every background task of a node is supervised: if one fails, it is restarted, or the node stops if the task is vital."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
+from dsdb import jobs
 from dsdb.env import Address
 from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.node.node import Node
@@ -84,6 +87,25 @@ def test_every_task_of_a_node_is_supervised() -> None:
             loose = {task.name for task in tasks_below(root) if not is_supervised(task)}
             # This task only holds the nursery of the store's supervised tasks.
             assert loose == {"dsdb.node.node.Node._run_store"}
+            nursery.cancel_scope.cancel()
+
+    trio.run(main)
+
+
+def test_a_node_runs_each_kind_of_job_as_a_task_of_its_own() -> None:
+    # The source is searched, because nothing may import a runner that was forgotten.
+    source = "".join(path.read_text() for path in Path(jobs.__file__).parent.rglob("*.py"))
+    classes = re.findall(r"^class (\w+)\(JobRunner\b", source, re.MULTILINE)
+
+    async def main() -> None:
+        node = Node(CONFIG)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(node.run)
+            assert node.parts is not None
+            assert sorted(type(runner).__name__ for runner in node.parts.job_runners) == sorted(classes)
+            kinds = [f"{runner.kind}s" for runner in node.parts.job_runners]
+            running = [report.name for report in node.parts.tasks.reports() if report.state == "running"]
+            assert [name for name in running if name in kinds] == sorted(kinds)
             nursery.cancel_scope.cancel()
 
     trio.run(main)
