@@ -4,82 +4,39 @@ The cost model judges all three, on other samples than the planner's.  So this t
 `python -m tests.coordinator.test_generated_loads NODES SEEDS` tries more loads.
 """
 
-import random
 import statistics
 import sys
 from collections.abc import Mapping
 
 import pytest
-from msgspec.structs import replace
 
 from bench.scale_out.by_hand import shares_at
-from bench.scale_out.generated import JOINING, MOVING, Application, Entry, Table
+from bench.scale_out.generated import JOINING, MOVING
 from dsdb.coordinator.load.balancer import MARGIN, MARGIN_STEP, MEASURE_S, NOISE_S, SETTLE_S
 from dsdb.coordinator.load.cost_model import workload_of
-from dsdb.coordinator.load.layout import current_layout
 from dsdb.coordinator.load.spreading import present_sites
 from dsdb.coordinator.load.usage import SampledTxn
-from dsdb.coordinator.view import Site, site_of
-from dsdb.kv.descriptor import ReplicaDescriptor
+from dsdb.coordinator.view import Site
 from dsdb.kv.ids import StoreId
-from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, TableDescriptor
-from dsdb.sql.table.table_rows import value_encoder
-from dsdb.sql.types.sql_type import BIGINT
-from dsdb.storage.keys import SYSTEM_END, index_prefix
-from dsdb.txn.sampling import Access
-from tests.coordinator.made_up_loads import World, finished, table
+from tests.coordinator.made_up_loads import GeneratedLoad, World, finished
 
 PLANS_MAX, JUDGED_SAMPLES = 5, 300
 
 
-def described(table_id: int, source: Table) -> TableDescriptor:
-    ids = {name: IndexColumn(at) for at, name in enumerate(source.columns, 1)}
-    primary, *others = [
-        IndexDescriptor(index_id=at, name=name, columns=tuple(map(ids.get, columns)), unique=columns[-1] != "at")
-        for at, (name, columns) in enumerate(source.indexes.items(), 1)
-    ]
-    return replace(table(table_id, *ids), primary=primary, indexes=tuple(others), next_index_id=9)
-
-
-class Trial:
+class Trial(GeneratedLoad):
     """The layouts of one load."""
 
     def __init__(self, seed: int, nodes: int) -> None:
-        self.application, self.nodes, self.chance = Application(seed), nodes, random.Random(seed)
-        self.tables = [described(table_id, source) for table_id, source in enumerate(self.application.tables, 100)]
-        self.prefixes = {
-            index.name: index_prefix(1, each.table_id, index.index_id) for each in self.tables for index in (each.primary, *each.indexes)
-        }
-
-    def draw(self, _: object = None) -> list[Access]:
-        def access(entries: list[Entry], *, is_write: bool) -> list[Access]:
-            keys = tuple(self.prefixes[index] + b"".join(map(value_encoder(BIGINT), values)) for index, values in entries)
-            return [Access(keys, len(keys), is_write)] if keys else []
-
-        steps = self.application.draw(self.chance)
-        reads = [found for step in steps for found in access(step.read, is_write=False)]
-        return reads + access([entry for step in steps for entry in step.written], is_write=True)
-
-    def world(self, nodes: int, sites: Mapping[bytes, Site]) -> World:
-        """sites: by the first key of each range."""
-        world = World(nodes, [key for key in sites if key > SYSTEM_END], self.tables)
-        for found in world.layout.ranges:
-            if site := sites.get(found.desc.start_key):
-                desc = replace(found.desc, replicas=tuple(ReplicaDescriptor(at, one, one) for at, one in enumerate(site.voters, 1)))
-                world.view.put_range(replace(found, desc=desc, leaseholder=site.leaseholder))
-        world.layout = finished(current_layout(world.view, world.layout.shapes))
-        return world
+        super().__init__(seed)
+        self.nodes = nodes
 
     def planned(self, nodes: int, sites: Mapping[bytes, Site]) -> Mapping[bytes, Site]:
         """Carry out plans until none gains."""
         for number in range(PLANS_MAX):
             margin = MARGIN + MARGIN_STEP * number + NOISE_S / (MEASURE_S if number else SETTLE_S)
-            if (plan := (world := self.world(nodes, sites)).plan(self.draw, margin=margin)) is None:
+            if (plan := (world := World.with_sites(nodes, sites, self.tables)).plan(self.draw, margin=margin)) is None:
                 return sites
-            before = world.layout
-            after = self.world(nodes, {key: site_of(before.ranges[before.span_of(key)]) for key in (*before.starts, *plan.keys)}).layout
-            targets = {after.group_of(key): site for key, site in plan.sites.items()}
-            sites = {key: targets.get(group) or site_of(after.head(group)) for key, group in zip(after.starts, after.group_at)}
+            sites = world.sites_after(plan)
         raise AssertionError(f"load {self.application.seed} is still planned anew after {PLANS_MAX} plans")
 
     def ratios(self) -> tuple[float, float]:
@@ -97,7 +54,7 @@ class Trial:
         txns = [SampledTxn(StoreId(at % nodes + 1), 1.0, False, one, timestamps=one[-1].is_write) for at, one in enumerate(drawn)]
 
         def busiest(sites: Mapping[bytes, Site]) -> float:
-            workload = finished(workload_of(txns, layout := self.world(nodes, sites).layout))
+            workload = finished(workload_of(txns, layout := World.with_sites(nodes, sites, self.tables).layout))
             return max(finished(workload.costs(present_sites(workload, layout), StoreId(1))).values())
 
         return min(map(busiest, by_hand)) / (own := busiest(sites)), busiest({}) / own

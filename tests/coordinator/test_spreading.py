@@ -13,17 +13,7 @@ from dsdb.kv.ids import StoreId
 from dsdb.storage.keys import table_prefix
 from dsdb.store.load.range_settings import CLUSTER_TABLE, SplitLimits, StoredSettings
 from dsdb.txn.sampling import SAMPLES_MAX, Access, TxnSample, TxnSampler
-from tests.coordinator.made_up_loads import DISTRICT, ITEM, STOCK, WAREHOUSE, World, key, table
-
-
-def use(chance: random.Random, *keys: bytes) -> list[Access]:
-    """Read keys one after the other, and sometimes write them."""
-    return [Access((one,), 1) for one in keys] + [Access(keys, len(keys), is_write=True)] * (chance.random() < 0.2)
-
-
-def order(chance: random.Random) -> list[Access]:
-    tenant = chance.randrange(600)
-    return use(chance, key(WAREHOUSE, tenant), key(DISTRICT, tenant, chance.randrange(10)), key(STOCK, tenant, chance.randrange(1000)))
+from tests.coordinator.made_up_loads import DISTRICT, ITEM, STOCK, WAREHOUSE, World, key, order, table, use
 
 
 @pytest.mark.parametrize("nodes", [3, 6, 30])
