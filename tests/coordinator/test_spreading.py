@@ -53,8 +53,9 @@ def test_unrelated_tables_are_cut_apart_and_stay_whole() -> None:
     assert plan.keys == [table_prefix(1, 12), table_prefix(1, 13)]
 
 
-def test_the_rows_of_a_single_tenant_are_cut() -> None:
-    plan = World().plan(lambda chance: use(chance, key(STOCK, 1, chance.randrange(9999))))
+@pytest.mark.parametrize("rows", [20, 9999])
+def test_the_rows_of_a_single_tenant_are_cut(rows: int) -> None:
+    plan = World().plan(lambda chance: use(chance, key(STOCK, 1, chance.randrange(rows))))
     assert plan is not None
     assert (plan.way, len(plan.keys)) == ("between rows", 2)
 

@@ -39,8 +39,6 @@ NODE_PIECES, PIECE_SAMPLES = 24, 8
 """An average node's load is offered in so many pieces, if each gets so many samples."""
 CUT_PART = 0.35
 """Only a line with this part of an average node's load is cut.  That bounds the ranges, and one of many schemas stays whole."""
-ROWS_LEAST = 64
-"""Least sampled rows of a line that is cut between rows."""
 OWN_PART = 0.95
 """The part of a piece's transactions that is expected from the place that it belongs to."""
 CUT_EVIDENCE = 2.0
@@ -111,8 +109,8 @@ class Cutter(ABC):
         self._total = sum(self._keys.loads.values())
 
     @abstractmethod
-    def _divide(self, line: _Line, positions_least: int = 0) -> Steps[list[bytes]]:
-        """Return the positions at which pieces begin.  positions_least: a shorter line is not cut for its load."""
+    def _divide(self, line: _Line) -> Steps[list[bytes]]:
+        """Return the positions at which pieces begin."""
 
     def _between_schemas(self) -> Steps[list[Cut]]:
         layout, starts = self._layout, self._layout.shapes.schema_starts
@@ -164,7 +162,7 @@ class Cutter(ABC):
             lambda key, index, _, group: ((group, index.schema_id), key if index not in families and index.is_row(key) else None)
         )
         for line in lines.values():
-            found += [Cut([key]) for key in (yield from self._divide(line, positions_least=ROWS_LEAST))]
+            found += [Cut([key]) for key in (yield from self._divide(line))]
             yield
         return found
 
@@ -205,8 +203,8 @@ class LoadCutter(Cutter):
             return [Cut(cut.keys) for cut in cuts]
         return cuts + [Cut([key]) for key in self._used.borders(family, self._layout)]
 
-    def _divide(self, line: _Line, positions_least: int = 0) -> Steps[list[bytes]]:
-        if len(line.loads) < positions_least or sum(line.loads.values()) * self._nodes < CUT_PART * self._total:
+    def _divide(self, line: _Line) -> Steps[list[bytes]]:
+        if sum(line.loads.values()) * self._nodes < CUT_PART * self._total:
             return []
         positions, piece = sorted(line.loads), self._total / min(NODE_PIECES * self._nodes, len(self._txns) / PIECE_SAMPLES)
         yield
@@ -239,7 +237,7 @@ class ClientCutter(Cutter):
         """Go on with some groups of a layout."""
         self._layout, self._groups = layout, groups
 
-    def _divide(self, line: _Line, positions_least: int = 0) -> Steps[list[bytes]]:
+    def _divide(self, line: _Line) -> Steps[list[bytes]]:
         positions = sorted(line.samples)
         if len(positions) < 2:
             return []

@@ -6,7 +6,7 @@
 Invariants:
 - A plan lowers the predicted load of a node by a margin, and raises that of no busier one.  The margin grows with the work that it adds.
 - No plan adds work to nodes whose shared cores would then limit the rate.
-- Each split and each move has a price, so a plan has none that gains next to nothing.
+- Each move has a price, and a cut stays only between different leaseholders.  So a plan has neither if it gains next to nothing.
 - No lease leaves its home (`homes`), and no plan takes nearly all load from the oracle to one other node.
 - Sites obey placements and `safety`, and bring no replicas closer together.
 """
@@ -37,7 +37,7 @@ with deferrable_imports():
 
 POWER = 6
 """The *strain* of the cluster is the sum of (load ÷ mean load) to this power.  So the busiest nodes count most, but not alone."""
-LEASE_PRICE, REPLICA_PRICE, CUT_PRICE = 0.015, 0.05, 0.02
+LEASE_PRICE, REPLICA_PRICE = 0.015, 0.05
 """The strain that a change must save.  Evening out two nodes that are 3 % above and below the mean saves 0.027."""
 PRICED_RANGES = 4
 """A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
@@ -127,7 +127,7 @@ def plan_spread(situation: SpreadInput) -> Steps[Spread]:
     costs = yield from workload.costs(present_sites(workload, layout), situation.oracle)
     forecast, plans = _Forecast(situation, workload, homes.of_group, costs), []
     search = _Search(situation, forecast, layout, workload)
-    for rearranging in (search.improve({}), search.gather(), search.deal()):
+    for rearranging in (search.improve({}), search.gather()):
         yield from rearranging
         plans.append(search.result("", []))
     if sum(situation.loads.values()) > situation.load_max(tuple(situation.loads)):  # the search for cuts would only slow the clients
@@ -355,7 +355,7 @@ class _Search:
     def result(self, way: str, cuts: Sequence[Cut]) -> Spread:
         """Return the plan."""
         loads, keys = self._loads(), keys_of(cuts)
-        score = self._score(CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self._origins]))
+        score = self._score(sum([self._price(group, self.sites[group]) for group in self._origins]))
         return Spread(way=way, keys=keys, sites=self.sites_by_key(), loads=loads, score=score, refusal=self._refusal(len(keys)))
 
     def _refusal(self, splits: int) -> str:
