@@ -21,15 +21,14 @@ Not here: the schemas of types and of names that only an extension has (`display
 from collections.abc import Callable, Sequence
 from functools import reduce
 
-from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, column_types, is_query, quantified
+from dsdb.sql.bind.definitions.deparse.operand_types import PATTERNS, annotated_type, column_types, is_query, overload_for, quantified
 from dsdb.sql.bind.facts import IS_WRITTEN_OUT, OF_EXTENSION
 from dsdb.sql.bind.scalars.conditions import row_of
 from dsdb.sql.bind.stored.expression_printer import are_typed_alike
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, UsingPair, annotation_of
 from dsdb.sql.catalog.code.extensions import CITEXT_FUNCTIONS
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.errors import SqlError
-from dsdb.sql.functions import BY_NAME, choose
+from dsdb.sql.functions import BY_NAME
 from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, is_not_in, symbol_of, without_parentheses
 from dsdb.sql.parse.trees import copy_of, find_all, walk
 from dsdb.sql.parse.type_names import type_node
@@ -39,7 +38,6 @@ from dsdb.sqlglot_copy import exp
 _ORDERS: dict[type[exp.Expr], type[exp.Expr]] = {exp.LT: exp.LT, exp.LTE: exp.LT, exp.GT: exp.GT, exp.GTE: exp.GT}
 """Operators of order, each with its strict form."""
 _COMPARISONS: tuple[type[exp.Expr], ...] = (exp.EQ, exp.NEQ, *_ORDERS)
-_PATTERNS = (exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)
 _ROWS_OF_QUERY = "compared rows"
 """Alias of a sub-query whose rows are compared with a row."""
 
@@ -49,7 +47,7 @@ def mark_extension_members(root: exp.Expr) -> None:
     for node in walk(root):
         if isinstance(node, exp.Anonymous):
             OF_EXTENSION.set(node, _extension_of_call(node))
-        elif isinstance(node, (exp.In, exp.Between, *_PATTERNS)) or symbol_of(node):
+        elif isinstance(node, (exp.In, exp.Between, *PATTERNS)) or symbol_of(node):
             OF_EXTENSION.set(node, _extension_of_operator(node, tuple(map(annotated_type, node.iter_expressions()))))
 
 
@@ -62,7 +60,7 @@ def _extension_of_call(call: exp.Anonymous) -> str | None:
 
 
 def _extension_of_operator(node: exp.Expr, types: tuple[SqlType, ...]) -> str | None:
-    if isinstance(node, _PATTERNS) and _are_citext(types[:1]):
+    if isinstance(node, PATTERNS) and _are_citext(types[:1]):
         return "citext"
     if isinstance(node, (exp.In, exp.Between, *_COMPARISONS)):
         return _extension_of_comparison(types)
@@ -83,10 +81,7 @@ def _extension_of_overload(name: str, types: tuple[SqlType, ...]) -> str | None:
     found = next((item.definition.extension for item in items if item.definition.extension and not item.is_text), None)
     if (found is None and name != "<->" and not any(type_.is_array for type_ in types)) or name not in BY_NAME:
         return None
-    try:
-        overload = choose(name, types)
-    except SqlError:
-        return None
+    overload = overload_for(name, types)
     return None if overload is None else overload.extension
 
 

@@ -6,14 +6,26 @@
 
 Invariants:
 - No value changes.  An operand whose type is not known here stays as it is.
+
+Not here: the types that operators, functions and lists of values take (`operand_types`).
 """
 
 import math
 import re
 from collections.abc import Sequence
-from contextlib import suppress
 
-from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, is_query, quantified
+from dsdb.sql.bind.definitions.deparse.operand_types import (
+    ARITHMETIC,
+    CHAR,
+    PATTERNS,
+    STRINGS,
+    annotated_type,
+    argument_types,
+    is_query,
+    operator_types,
+    quantified,
+    unified_type,
+)
 from dsdb.sql.bind.definitions.deparse.query_names import branches_of, is_sort_key, shows_names
 from dsdb.sql.bind.facts import CALLS_FUNCTION, TAKES_JSON_PATH
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of
@@ -21,44 +33,37 @@ from dsdb.sql.bind.stored.object_names import type_of_name
 from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.errors import SqlError
-from dsdb.sql.functions import BY_NAME, FunctionKind, choose
+from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, XmlCall, is_not_in, without_parentheses
 from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, find, find_all, walk
 from dsdb.sql.parse.type_names import KNOWN_TYPE, type_node
-from dsdb.sql.types.builtin.integers import NUMBERS
-from dsdb.sql.types.builtin.money import MONEY
 from dsdb.sql.types.builtin.xml import XML
 from dsdb.sql.types.function_names import INPUT_FUNCTIONS, OUTPUT_FUNCTIONS, SEND_FUNCTIONS, further_arguments
 from dsdb.sql.types.sql_type import (
     BIT,
     BOOL,
     CSTRING,
+    DATE,
     DOUBLE,
     INT,
+    INTERNAL_CHAR,
+    NAME,
     NUMERIC,
+    OID,
     TEXT,
     TIMESTAMPTZ,
     UNKNOWN,
     VARBIT,
     VARCHAR,
     SqlType,
-    TypeName,
     array_of,
 )
 from dsdb.sqlglot_copy import exp
 
-_ARITHMETIC = (exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Mod, exp.Pow)
-_PATTERNS = (exp.Like, exp.ILike, exp.RegexpLike, exp.RegexpILike)
-_OPERATORS = (*COMPARISONS, exp.Between, *_ARITHMETIC, *_PATTERNS, exp.DPipe)
-_STRINGS = (TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR)
-_MOMENTS = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
-_CHAR = SqlType(TypeName.CHAR)
+_OPERATORS = (*COMPARISONS, exp.Between, *ARITHMETIC, *PATTERNS, exp.DPipe)
 _NAME_BYTES = 63
 _XML_ARGUMENTS = (("xmlroot", 0), ("xmlexists", 1), ("xmltable", 1))
-_OF_CODES = {"numeric": NUMERIC, "float8": DOUBLE, "text": TEXT, "timestamptz": TIMESTAMPTZ}
-"""The types of built-in functions' arguments that are shown as casts.  In others, such as the widths of integers, PostgreSQL may differ."""
 _BARE_CONSTANTS = {INT: re.compile("[0-9]+"), NUMERIC: re.compile(r"[0-9]+\.[0-9]+")}
 """The constants that need no quotes to have their type."""
 
@@ -148,10 +153,10 @@ def _calls_function(cast: exp.Cast) -> bool:
         return False
     if cast.to.expressions or target != target.plain:
         return True
-    if source == target or (source.is_json and target.is_json) or {source.name, target.name} == {TypeName.INT, TypeName.OID}:
+    if source == target or (source.is_json and target.is_json) or {source, target} == {INT, OID}:
         return False
     if target.is_text:
-        return source in (_CHAR, BOOL) or source.is_name or target.is_name or source.definition.has_longer_cast
+        return source in (CHAR, BOOL) or source.is_name or target.is_name or source.definition.has_longer_cast
     return not source.is_text
 
 
@@ -230,7 +235,7 @@ def _of_operator(kind: type[exp.Expr], operands: Sequence[exp.Expr]) -> None:
         for row in [each for each in operands if all(isinstance(one, exp.Tuple) for one in operands)]:
             row.replace(exp.Anonymous(this="row", expressions=row.expressions))
     types = list(map(_type, operands))
-    for operand, wanted in zip(operands, _operand_types(kind, types)):
+    for operand, wanted in zip(operands, operator_types(kind, types)):
         if (values := quantified(operand)) is None:
             # Only CHAR and BIT give their literals no type in a stored text.
             known = next((each for each in types if not each.is_unknown), UNKNOWN)
@@ -245,7 +250,7 @@ def _of_operator(kind: type[exp.Expr], operands: Sequence[exp.Expr]) -> None:
 
 def _is_of_narrow_type(value: exp.Expr, literal: exp.Expr) -> bool:
     """Tell whether a literal fits the type of the value that it is compared with, whose comparisons the binder makes in a wider type."""
-    longest = {TypeName.INTERNAL_CHAR: 1, TypeName.NAME: _NAME_BYTES, TypeName.BIT: math.inf}.get(_type(value).name, -1)
+    longest = {INTERNAL_CHAR: 1, NAME: _NAME_BYTES, BIT: math.inf}.get(_type(value), -1)
     return isinstance(literal, exp.Cast) and len(literal.this.name.encode()) <= longest
 
 
@@ -261,46 +266,9 @@ def _retype_literal(node: exp.Expr) -> None:
         node.replace(node.this)
 
 
-def _operand_types(kind: type[exp.Expr], types: Sequence[SqlType]) -> list[SqlType]:
-    """Return the types that PostgreSQL's operator takes for operands of some types."""
-    names = {type_.name for type_ in types}
-    if names <= set(NUMBERS):
-        return _number_operand_types(kind, types, SqlType(max(names, key=NUMBERS.index)))
-    if kind in (exp.Mul, exp.Div) and TypeName.INTERVAL in names:
-        return [DOUBLE if each.is_numeric else each for each in types]
-    if MONEY in types:
-        return [DOUBLE if each == NUMERIC else each for each in types]
-    if kind is exp.Sub and names <= set(_MOMENTS):
-        return [SqlType(max(names, key=_MOMENTS.index))] * len(types)
-    return _string_operand_types(kind, types)
-
-
-def _number_operand_types(kind: type[exp.Expr], types: Sequence[SqlType], widest: SqlType) -> list[SqlType]:
-    if widest.is_float or (kind is exp.Pow and widest.is_integer):
-        return [each if each.is_float and kind is not exp.Pow else DOUBLE for each in types]
-    return [widest] * len(types) if widest == NUMERIC or kind is exp.Mod else list(types)
-
-
-def _string_operand_types(kind: type[exp.Expr], types: Sequence[SqlType]) -> list[SqlType]:
-    """Choose between TEXT and CHAR for the strings among some operands.  Other operands keep their types."""
-    if kind in _PATTERNS:
-        return [TEXT if each == VARCHAR or (at and each == _CHAR) else each for at, each in enumerate(types)]
-    if kind is exp.DPipe and any(each.is_array or each.is_unknown for each in types):
-        return list(types)
-    names = {type_.name for type_ in types}
-    is_padded = TypeName.CHAR in names and TypeName.TEXT not in names and kind is not exp.DPipe
-    return [(_CHAR if is_padded else TEXT) if each.name in _STRINGS else each for each in types]
-
-
 def _common_type(nodes: Sequence[exp.Expr]) -> SqlType:
     """Return the type that PostgreSQL converts some values to; UNKNOWN if that is not known here."""
-    types = [_type(node) for node in nodes if not _is_untyped(node)]
-    names = {type_.name for type_ in types}
-    for family in (NUMBERS, _MOMENTS):
-        if names and names <= set(family):
-            return SqlType(max(names, key=family.index))
-    # TEXT and VARCHAR convert to each other, so the first one decides.
-    return types[0] if len(set(types)) == 1 or names == {TypeName.TEXT, TypeName.VARCHAR} else UNKNOWN
+    return unified_type([_type(node) for node in nodes if not _is_untyped(node)])
 
 
 def _unify(nodes: Sequence[exp.Expr], result: exp.Expr | None = None) -> None:
@@ -310,7 +278,7 @@ def _unify(nodes: Sequence[exp.Expr], result: exp.Expr | None = None) -> None:
         return
     for node in list(nodes):
         _convert(_without_text_type(node) if common == VARCHAR and _type(node) == TEXT else node, common)
-    if result is not None and common.name in _STRINGS:
+    if result is not None and common.name in STRINGS:
         ANNOTATION.set(result, Annotation(common))
 
 
@@ -347,7 +315,7 @@ def _of_list(node: exp.In) -> None:
     if not common.is_row and not common.is_array:
         for item in items:
             _convert(item, common)
-        _convert_operand(node.this, _operand_types(exp.EQ, [_type(node.this), common])[0])
+        _convert_operand(node.this, operator_types(exp.EQ, [_type(node.this), common])[0])
 
 
 def _put_array_of_texts(node: exp.In) -> None:
@@ -392,16 +360,16 @@ def _of_built_in_call(call: exp.Anonymous, arguments: Sequence[exp.Expr]) -> Non
         _of_operator(exp.EQ, arguments)
         _retype_literal(arguments[1])
         ANNOTATION.set(call, Annotation(_type(call.expressions[0])))
-    elif call.name == "age" and len(arguments) == 1 and types[0].name is TypeName.DATE:
+    elif call.name == "age" and types == (DATE,):
         _convert(arguments[0], TIMESTAMPTZ)
     elif call.name == "mod":
         _of_operator(exp.Mod, arguments)
     elif call.name in ("lag", "lead"):
         _unify(arguments[::2])
-    elif call.name.endswith("length") and types == (_CHAR,):
+    elif call.name.endswith("length") and types == (CHAR,):
         return
     elif call.name in BY_NAME and not call.name.startswith(("concat", "format")):
-        for argument, wanted in zip(arguments, _argument_types(call.name, types)):
+        for argument, wanted in zip(arguments, argument_types(call.name, types)):
             _convert_operand(argument, wanted)
 
 
@@ -438,18 +406,3 @@ def _keys_among_arguments(call: exp.Anonymous) -> list[tuple[exp.Expr, int]]:
     keys = [key.this for each in call.expressions if isinstance(each, exp.Order) for key in each.expressions]
     arguments = _arguments(call)
     return [(key, arguments.index(key)) for key in keys if key in arguments]
-
-
-def _argument_types(name: str, types: tuple[SqlType, ...]) -> list[SqlType]:
-    """Return the types to which a built-in function casts its arguments; UNKNOWN for those that stay as they are."""
-    overload = None
-    with suppress(SqlError):
-        overload = choose(name, types)
-    if overload is None:
-        return []
-    wanted = []
-    for at, given in enumerate(types):
-        type_ = TEXT if name in ("min", "max") and given == VARCHAR else _OF_CODES.get(overload.argument(at), UNKNOWN)
-        is_number = given.name in NUMBERS and type_.is_numeric and overload.kind is FunctionKind.SCALAR
-        wanted.append(type_ if is_number or (given.name in _STRINGS and type_ == TEXT) or (given.has_date and type_.has_date) else UNKNOWN)
-    return wanted
