@@ -7,15 +7,22 @@ The binder treats a constant and a parameter differently only after it has calle
 statement is bound again.  Where the binder only converts a constant (`converted`), the conversion becomes a step that each run
 repeats with its own literal, before the plan begins.
 
+One binding thus serves many texts: the statements of a fingerprint (`shared_plans`), or the cells of a long VALUES (`long_values`).
+
+    read_literals        gives the values of the literals, and their keys.  Texts with equal keys can share a binding
+    literal_nodes        finds the literals that the parser has passed on unread.  Only these can become parameters
+    LiteralParameters    gives the wanted ones their slots.  After the binder's pass, each slot has its `need`, which refines the keys
+    apply_steps          converts the values of each text
+
 Invariants:
 - A literal's node has the type that its constant would have.
 - The steps of a run fail if binding its exact text would fail, or would give another type.  The caller then binds the exact text.
 - After `close` the nodes are ordinary parameters.
 
-Not here: the passes over a statement, and the cache (`dsdb.sql.bind.statements.shared_plans`).
+Not here: wide writes, whose values are replaced in the text and never reach the binder (`dsdb.sql.statements.general_plans`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
 from operator import itemgetter
 from typing import Any, TypeAlias
@@ -23,14 +30,15 @@ from typing import Any, TypeAlias
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.scalars import Constant, Parameter, Scalar, constant, constant_of, datum_type, decimal_type, is_literal, split_type
 from dsdb.sql.parse.trees import END, START, Fact, find_all
-from dsdb.sql.text.fingerprint import offsets_of, scan, string_value
+from dsdb.sql.text.fingerprint import offsets_of
+from dsdb.sql.text.scanner import unquoted
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import INT64_MAX, Datum
 
 KIND, DIGITS, VALUE = range(3)
 """How far a plan depends on a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits or items; or all."""
-PLACEHOLDER_MIN = 10**40
+_PLACEHOLDER_MIN = 10**40
 """Placeholders from this number on hide the values of literals from the binder.  No type but DECIMAL holds them."""
 
 LiteralStep: TypeAlias = tuple[int | None, Callable[[Any], Datum]]
@@ -41,31 +49,61 @@ class LiteralMismatchError(Exception):
     """A literal does not fit the plan of its fingerprint.  The caller must bind the exact text."""
 
 
-def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...], list[Datum]]:
-    """Return the part of the cache key for some literals, and their values.  Raises LiteralMismatchError."""
-    key: list[object] = []
+class ClientParameter(int):
+    """The number of a client's parameter that stands where other texts have a literal."""
+
+
+def read_literals(texts: Iterable[str], needs: Iterable[int]) -> tuple[tuple[object, ...], list[Datum]]:
+    """Return the key of each literal for its need, and the value that its constant would have.  Raises SqlErrors about an escape.
+
+    A literal whose need is VALUE stays a constant, so it gets no value here.
+    """
+    keys: list[object] = []
     values: list[Datum] = []
+    value: Datum
+    # The loop makes no call for a plain literal, because it runs for each cached statement and for each cell.
     for text, need in zip(texts, needs):
         if need == VALUE:
-            key.append(text)
-            values.append(None)
-        elif text[0] == "'":
-            key.append(need and _type_hint(text))
-            values.append(string_value(text))
-        elif "." in text or "-" in text:
-            values.append(decimal := Decimal(text))
-            key.append(decimal_type(decimal) if need else None)
+            key, value = text, None
+        elif text.isdigit():
+            if (number := int(text)) <= INT64_MAX:
+                key, value = "int" if number < 2**31 else "bigint", number
+            else:
+                key, value = "long integer", Decimal(number)
+        elif text[-1] == "'":
+            key, value = "string", text[1:-1].replace("''", "'") if text[0] == "'" else unquoted(text)
+        elif text[0] == "$":
+            key, value = "parameter", ClientParameter(text[1:])
         else:
-            values.append(number := int(text))
-            if number > INT64_MAX:
-                raise LiteralMismatchError
-            key.append((number < 2**31, len(str(number))) if need else number < 2**31)
-    return tuple(key), values
+            key, value = "decimal", Decimal(format(Decimal(text), "f") if "e" in text or "E" in text else text)
+        keys.append((key, _digits(text, value)) if need == DIGITS else key)
+        values.append(value)
+    return tuple(keys), values
 
 
-def _type_hint(string: str) -> object:
-    """Return a cheap guess at the length of a quoted array, or at the precision of a number.  The steps check it."""
-    return (string.count(","), string == "'{}'") if string[1] == "{" else (len(string), string.find("."), string.find("0") in (1, 2))
+def _digits(text: str, value: Datum) -> object:
+    """Return the precision of a number.  For a quoted number or array, return a cheap guess at its size, which the steps check."""
+    if isinstance(value, Decimal):
+        return decimal_type(value)
+    if isinstance(value, int):
+        return len(str(value))
+    return (text.count(","), text == "'{}'") if text[1] == "{" else (len(text), text.find("."), text.find("0") in (1, 2))
+
+
+def literal_nodes(tree: exp.Expr, pieces: Sequence[str], texts: Sequence[str]) -> list[tuple[int, exp.Literal]]:
+    """Return the nodes that are exactly one of some literals, each with its place.  The parsed text has these between the pieces."""
+    places = {(start, start + len(text) - 1): at for at, (start, text) in enumerate(zip(offsets_of(pieces, texts), texts))}
+    found = []
+    for node in find_all(tree, exp.Literal):
+        at = places.get((START.of(node), END.of(node))) if END.is_on(node) else None
+        if at is not None and texts[at] == ("'" + node.this.replace("'", "''") + "'" if node.is_string else node.this):
+            found.append((at, node))
+    return found
+
+
+def placeholder(index: int) -> str:
+    """Return the digits that stand for the value of a slot."""
+    return str(_PLACEHOLDER_MIN + index)
 
 
 def apply_steps(steps: Sequence[LiteralStep], values: list[Datum]) -> list[Datum]:
@@ -76,6 +114,26 @@ def apply_steps(steps: Sequence[LiteralStep], values: list[Datum]) -> list[Datum
     except SqlError:
         raise LiteralMismatchError from None
     return values
+
+
+def apply_steps_to_many(steps: Sequence[LiteralStep], values: Sequence[Sequence[Datum]]) -> tuple[Sequence[Sequence[Datum]], list[int]]:
+    """Do the same for many texts.  values: for each literal, those of all texts.
+
+    Return the values and results of the texts that fit, in the same layout, and the places of the other texts.
+    """
+    results = list(values)
+    try:
+        for index, function in steps:
+            results.append(list(map(function, zip(*results) if index is None else results[index])))
+    except (SqlError, LiteralMismatchError):
+        fitting, unfit = [], []
+        for at, own in enumerate(zip(*values)):
+            try:
+                fitting.append(apply_steps(steps, list(own)))
+            except LiteralMismatchError:
+                unfit.append(at)
+        return list(zip(*fitting)), unfit
+    return results, []
 
 
 class LiteralParameters:
@@ -90,6 +148,13 @@ class LiteralParameters:
         self.slots = [Slot(self, index) for index in range(len(values))]
         self.steps: list[LiteralStep] = []
         self.is_open = True
+
+    def put_slots(self, nodes: Iterable[tuple[int, exp.Literal]], *, hides_values: bool = True) -> None:
+        """Let the binder take some parsed literals as parameters.  Each comes after the index of its slot."""
+        for index, node in nodes:
+            SLOT.set(node, self.slots[index])
+            if hides_values:
+                node.set("this", placeholder(index))
 
     def close(self) -> None:
         """End the pass."""
@@ -219,15 +284,3 @@ def fold_literals(operands: Sequence[Scalar], type_: SqlType, make: Callable[...
     if not literals or len(literals) + sum([isinstance(each, Constant) for each in operands]) < len(operands):
         return None
     return slot_of(literals[0]).computed(operands, type_, make)
-
-
-def literal_nodes(tree: exp.Expr, source: str) -> list[tuple[int, exp.Literal]]:
-    """Return the nodes of a parsed statement that stand for literals of its whole text, each with the literal's place."""
-    texts = scan(source)[1]
-    places = {(start, start + len(text) - 1): at for at, (start, text) in enumerate(zip(offsets_of(source), texts))}
-    found = []
-    for node in find_all(tree, exp.Literal):
-        at = places.get((START.of(node), END.of(node))) if END.is_on(node) else None
-        if at is not None and node.this == (string_value(texts[at]) if node.is_string else texts[at]):
-            found.append((at, node))
-    return found

@@ -12,7 +12,7 @@ Invariants:
 import re
 
 from dsdb.large_imports import deferrable_pattern
-from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, AssignedLiterals
+from dsdb.sql.text.fingerprint import ESCAPE_STRING, PLAIN_STRING, ROW_VALUES_MIN, SCANNED_CHARS_MAX, AssignedLiterals
 from dsdb.sql.text.scanner import after_comments
 
 VALUES_MAX, CHARS_MAX = 1_024, 64 << 10
@@ -23,7 +23,7 @@ _TABLE = rf"{_NAME}(?:\.{_NAME})?"
 _HEAD = deferrable_pattern(
     rf"(insert)\s+into\s+{_TABLE}\s*(?:\((?:\s*{_NAME}\s*,?)*\))?\s*values\s*(?=\()|update\s+{_TABLE}\s+(?=set\s)", re.IGNORECASE | re.ASCII
 )
-_STRING = r"'[^']*+(?:''[^']*+)*'|e'[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*'"
+_STRING = f"{PLAIN_STRING}|{ESCAPE_STRING}"
 _VALUE = rf"""(?P<value>
     (?P<string>{_STRING}) (?:::(?P<cast>uuid|date|time|timetz|timestamp|timestamptz|json|jsonb|bytea))?
   | (?P<number>(?:-(?=[0.]*+[1-9]))? \d{{1,38}}+ (?:\.\d{{1,38}}+)? (?:e-\d\d?)?) | (?P<boolean>true|false) | null )"""

@@ -13,6 +13,7 @@ Not here: which literals become parameters (`dsdb.sql.bind.literal_parameters`).
 """
 
 import re
+from collections.abc import Sequence
 from functools import lru_cache
 from itertools import accumulate, chain
 
@@ -27,6 +28,10 @@ LITERALS_MAX = 256
 ROW_VALUES_MIN = 8
 """Writes of narrower rows have few fingerprints, and few combinations of types."""
 
+PLAIN_STRING = r"'[^']*+(?:''[^']*+)*'"
+ESCAPE_STRING = r"[eE]'[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*'"
+"""Patterns for all scans that look for literals."""
+
 _WORD = or_non_ascii("A-Za-z0-9_$")
 _NUMBER = r"[0-9]{1,19}+(?:\.[0-9]{1,24}+)?(?:[eE]-[0-9]{1,3}+)?"
 """Drivers write a small float with 17 digits after several zeros, or with an exponent."""
@@ -35,7 +40,7 @@ _SKIPPED = rf"""
   | --[^\n\r]*+ | - | /\*(?:[^*/]++|\*(?!/)|/(?!\*))*\*/ | /(?!\*)
   | (?<={_WORD})[0-9$] | \$(?=[0-9]) | (?<=\.)[0-9] | (?=[0-9])(?!{_NUMBER}(?!{_WORD}|\.))[0-9]
 """
-_PIECE = re.compile(rf"((?:{_SKIPPED})*)(?:(?=('?))('[^']*+(?:''[^']*+)*'|{_NUMBER})|(.*))", re.VERBOSE | re.DOTALL)
+_PIECE = re.compile(rf"((?:{_SKIPPED})*)(?:(?=('?))({PLAIN_STRING}|{_NUMBER})|(.*))", re.VERBOSE | re.DOTALL)
 """Matches the text up to a literal, a quote if that is a string, and the literal; or the rest of the text."""
 
 
@@ -100,12 +105,6 @@ def joined(pieces: tuple[str, ...], texts: tuple[str, ...]) -> str:
     return "".join(chain.from_iterable(zip(pieces, (*texts, ""))))
 
 
-def offsets_of(source: str) -> list[int]:
-    """Return the offset of each literal of a text."""
-    fingerprint, texts = scan(source)
-    return list(accumulate(map(len, chain.from_iterable(zip(fingerprint.pieces, texts)))))[::2]
-
-
-def string_value(text: str) -> str:
-    """Return the characters that a string stands for."""
-    return text[1:-1].replace("''", "'")
+def offsets_of(pieces: Sequence[str], texts: Sequence[str]) -> list[int]:
+    """Return the offset of each literal in the text that has them between some pieces."""
+    return list(accumulate(map(len, chain.from_iterable(zip(pieces, texts)))))[::2]

@@ -19,20 +19,20 @@ Invariants:
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
-from decimal import Decimal
 from functools import lru_cache, partial
+from itertools import repeat
 from typing import Any, NamedTuple
 
 from dsdb.sql.bind.literal_parameters import (
-    DIGITS,
     KIND,
-    PLACEHOLDER_MIN,
-    SLOT,
     VALUE,
+    ClientParameter,
     LiteralMismatchError,
     LiteralParameters,
-    LiteralStep,
-    apply_steps,
+    apply_steps_to_many,
+    literal_nodes,
+    placeholder,
+    read_literals,
 )
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, QueryState
@@ -55,7 +55,6 @@ from dsdb.sql.ir.scalars import (
     comparison,
     constant,
     constant_of,
-    decimal_type,
     nullable_of,
     type_of,
 )
@@ -63,26 +62,21 @@ from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.tokenizer import check_token_count
 from dsdb.sql.parse.trees import START, copy_of, find, find_all, walk
 from dsdb.sql.parse.values_cells import ValuesCells
-from dsdb.sql.text.fingerprint import joined
-from dsdb.sql.text.scanner import unquoted
+from dsdb.sql.text.fingerprint import ESCAPE_STRING, PLAIN_STRING, joined
 from dsdb.sql.types.modifiers import shared_type
 from dsdb.sql.types.sql_type import INT, SqlType
 from dsdb.sqlglot_copy import exp
-from dsdb.storage.datum import INT64_MAX, Datum
+from dsdb.storage.datum import Datum
 
 _LITERAL = re.compile(
-    r"""( '[^']*+(?:''[^']*+)*' | (?<![\w$.])(?: [eE]'[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*' | \$[0-9]{1,9}+(?![\w$.])
-        | (?:[0-9]{1,400}+(?:\.[0-9]{0,400}+)?|\.[0-9]{1,400}+)(?:[eE][+-]?[0-9]{1,3}+)?(?![\w$.]) ))""",
+    rf"""( {PLAIN_STRING} | (?<![\w$.])(?: {ESCAPE_STRING} | \$[0-9]{{1,9}}+(?![\w$.])
+        | (?:[0-9]{{1,400}}+(?:\.[0-9]{{0,400}}+)?|\.[0-9]{{1,400}}+)(?:[eE][+-]?[0-9]{{1,3}}+)?(?![\w$.]) ))""",
     re.VERBOSE | re.DOTALL,
 )
 """Matches a string, a number or a parameter.  A match within a comment or a name does no harm, because the parser makes no node of it."""
 _OPENING = "VALUES ("
 _CACHED_CHARS_MAX = 300
 """The trees of shapes up to this length are kept."""
-
-
-class _Parameter(int):
-    """The number of a client's parameter in a cell."""
 
 
 class _Cells(NamedTuple):
@@ -95,6 +89,11 @@ class _Cells(NamedTuple):
     def some(self, places: Sequence[int]) -> "_Cells":
         """Return the cells at some places."""
         return _Cells(self.pieces, [self.rows[at] for at in places], [[texts[at] for at in places] for texts in self.literals])
+
+    def rows_except(self, places: Sequence[int]) -> Sequence[int]:
+        """Return the rows of the cells at all other places."""
+        omitted = set(places)
+        return [row for at, row in enumerate(self.rows) if at not in omitted] if omitted else self.rows
 
     def divided(self, keys: Iterable[object]) -> "list[_Cells]":
         """Return the groups of cells with equal keys."""
@@ -155,11 +154,11 @@ class CellColumn:
             self._bind_equal(cells.rows)
             return []
         try:
-            values = [_values(cells.literals[at]) for at in varying]
+            kinds, values = zip(*[self._read(cells.literals[at]) for at in varying])
         except SqlError:
             return _grouped_by_text(cells)
-        kinds = [self._kinds(own) for own in values if not _is_of_one_kind(own)]
-        if len(groups := cells.divided(zip(*kinds, *_repeated_parameters(cells)))) > 1:
+        mixed = [own for own in kinds if len(set(own)) > 1]
+        if len(groups := cells.divided(zip(*mixed, *_repeated_parameters(cells)))) > 1:
             return groups
         try:
             return self._bind_varying(cells, varying, values)
@@ -170,16 +169,13 @@ class CellColumn:
         except SqlError:
             return _grouped_by_text(cells)
 
-    def _kinds(self, values: Sequence[Any]) -> list[object]:
-        """Return a key for each literal that is equal for equal types."""
-        context = self._state.context
-
-        def kind(value: Any) -> object:
-            if type(value) is _Parameter:
-                return context.parameters.get(value), value in context.given
-            return value < 2**31 if type(value) is int else type(value)
-
-        return list(map(kind, values))
+    def _read(self, texts: Sequence[str]) -> tuple[Sequence[object], list[Datum]]:
+        """Return the kinds and the values of literals.  The kind of a client's parameter is its type.  Raises SqlErrors."""
+        kinds, values = read_literals(texts, repeat(KIND))
+        if ClientParameter not in map(type, values):
+            return kinds, values
+        types, given = self._state.context.parameters, self._state.context.given
+        return [(types.get(each), each in given) if type(each) is ClientParameter else kind for kind, each in zip(kinds, values)], values
 
     def _bind_equal(self, rows: Sequence[int]) -> None:
         """Bind cells that have the same text."""
@@ -206,19 +202,17 @@ class CellColumn:
             bound = self._bind(node)
         named = {int(each.name) for each in find_all(node, exp.Parameter)}
         needs = [
-            (KIND if first in named else VALUE) if type(first) is _Parameter else slot.need for first, slot in zip(firsts, literals.slots)
+            (KIND if first in named else VALUE) if type(first) is ClientParameter else slot.need
+            for first, slot in zip(firsts, literals.slots)
         ]
         if has_query(bound):
             return _grouped_by_text(cells)  # the conditions of its tables lie outside the tree
-        keys = [
-            cells.literals[at] if need == VALUE else map(_digits, own, cells.literals[at])
-            for at, own, need in zip(varying, values, needs)
-            if need >= DIGITS
-        ]
+        keys = [read_literals(cells.literals[at], repeat(need))[0] for at, need in zip(varying, needs) if need != KIND]
         if keys and len(groups := cells.divided(zip(*keys))) > 1:
             return groups
-        rows, results, unfit = _converted(cells.rows, values, literals.steps)
-        for own in [each for each in values if type(each[0]) is _Parameter]:
+        results, unfit = apply_steps_to_many(literals.steps, values)
+        rows = cells.rows_except(unfit)
+        for own in [each for each in values if type(each[0]) is ClientParameter]:
             for number in own:
                 types.decide(number, types.get(own[0]))
         self.bound.append(bound)
@@ -230,7 +224,7 @@ class CellColumn:
         if isinstance(bound, Parameter) and bound.literal is not None:
             self._fill(0, rows, results[bound.number - count - 1])
             return
-        of_client: dict[int, int] = {each[0]: at for at, each in enumerate(results) if type(each[0]) is _Parameter}
+        of_client: dict[int, int] = {each[0]: at for at, each in enumerate(results) if type(each[0]) is ClientParameter}
         places: dict[int, int] = {}
 
         def replace(node: Scalar) -> Scalar | None:
@@ -320,32 +314,6 @@ def _grouped_by_text(cells: _Cells) -> list[_Cells]:
     return cells.divided(zip(*cells.literals))
 
 
-def _values(texts: Sequence[str]) -> list[Any]:
-    """Return the values of literals, as their constants would have them.  Raises SqlErrors about an escape."""
-    return [text[1:-1].replace("''", "'") if text[0] == "'" else _value(text) for text in texts]
-
-
-def _value(text: str) -> Any:
-    if text.isdigit():
-        return number if (number := int(text)) <= INT64_MAX else Decimal(number)
-    if text[0] == "$":
-        return _Parameter(text[1:])
-    if text[-1] == "'":
-        return unquoted(text)
-    return Decimal(format(Decimal(text), "f") if "e" in text or "E" in text else text)
-
-
-def _is_of_one_kind(values: Sequence[Any]) -> bool:
-    """Tell quickly that literals are all strings, all DECIMALs or all INTs, as they usually are."""
-    types = set(map(type, values))
-    return types in ({str}, {Decimal}) or (types == {int} and max(values) < 2**31)
-
-
-def _digits(value: Datum, text: str) -> object:
-    """Return the type of a DECIMAL, or a cheap guess at the type of another literal, which the steps check."""
-    return decimal_type(value) if isinstance(value, Decimal) else text.count(",") if text[1:2] == "{" else (len(text), text.find("."))
-
-
 def _repeated_parameters(cells: _Cells) -> list[list[object]]:
     """Return keys that isolate the cells with a repeated parameter, because its number identifies a parameter's node."""
     columns = [texts for texts in cells.literals if texts[0][0] == "$"]
@@ -354,39 +322,14 @@ def _repeated_parameters(cells: _Cells) -> list[list[object]]:
 
 def _with_slots(cells: _Cells, varying: Sequence[int], firsts: Sequence[Any], literals: LiteralParameters) -> exp.Expr:
     """Parse the first cell with a placeholder for each varying literal, and give their nodes the slots."""
-    texts, slots = [each[0] for each in cells.literals], {}
-    for at, first, slot in zip(varying, firsts, literals.slots):
-        if type(first) is not _Parameter:
-            slots[str(PLACEHOLDER_MIN + at)] = slot
-            texts[at] = f"'{PLACEHOLDER_MIN + at}'" if isinstance(first, str) else str(PLACEHOLDER_MIN + at)
-    text = joined(cells.pieces, tuple(texts))
-    node = copy_of(_parsed(text))
-    for literal in find_all(node, exp.Literal):
-        # The parser has passed the literal on unread if its token is just the placeholder, without a prefix.
-        start = (START.get(literal) or -1) - len(_OPENING) + literal.is_string
-        if literal.this in slots and start >= 0 and text.startswith(literal.this, start):
-            SLOT.set(literal, slots[literal.this])
-    return node
-
-
-def _converted(
-    rows: Sequence[int], values: Sequence[Sequence[Datum]], steps: Sequence[LiteralStep]
-) -> tuple[Sequence[int], Sequence[Sequence[Datum]], list[int]]:
-    """Apply the steps to all cells.  Return the rows that fit, their values by parameter, and the places of the other cells."""
-    results = list(values)
-    try:
-        for index, function in steps:
-            results.append(list(map(function, zip(*results) if index is None else results[index])))
-    except (SqlError, LiteralMismatchError):
-        fitting, converted, unfit = [], [], []
-        for at, own in enumerate(zip(*values)):
-            try:
-                converted.append(apply_steps(steps, list(own)))
-                fitting.append(rows[at])
-            except LiteralMismatchError:
-                unfit.append(at)
-        return fitting, list(zip(*converted)), unfit
-    return rows, results, []
+    texts = [each[0] for each in cells.literals]
+    slot_at = {at: index for index, at in enumerate(varying) if type(firsts[index]) is not ClientParameter}
+    for at, index in slot_at.items():
+        texts[at] = f"'{placeholder(index)}'" if isinstance(firsts[index], str) else placeholder(index)
+    tree = copy_of(_parsed(joined(cells.pieces, tuple(texts))))
+    nodes = literal_nodes(tree, (_OPENING + cells.pieces[0], *cells.pieces[1:]), texts)
+    literals.put_slots([(slot_at[at], node) for at, node in nodes if at in slot_at])
+    return tree
 
 
 def _parsed(text: str) -> exp.Expr:

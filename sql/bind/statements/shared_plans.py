@@ -14,13 +14,12 @@ Not here: how the binder records that dependence (`dsdb.sql.bind.literal_paramet
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
+from decimal import Decimal
 from typing import TypeAlias, TypeVar
 
 import msgspec
 
 from dsdb.sql.bind.literal_parameters import (
-    PLACEHOLDER_MIN,
-    SLOT,
     VALUE,
     LiteralMismatchError,
     LiteralParameters,
@@ -35,7 +34,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError, StatementTooComplexError
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
 from dsdb.sql.parse.trees import copy_of, find, find_all
-from dsdb.sql.text.fingerprint import Literals
+from dsdb.sql.text.fingerprint import Literals, scan
 from dsdb.sqlglot_copy import exp
 from dsdb.storage.datum import Datum
 
@@ -92,6 +91,8 @@ def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planne
     needs, hides_values = form.needs, any(form.needs)
     for _ in range(PASSES_MAX):
         known, values = read_literals(literals.texts, needs)
+        if Decimal in [type(value) for text, value in zip(literals.texts, values) if text.isdigit()]:
+            raise LiteralMismatchError  # the type of an integer beyond BIGINT may depend on its sign
         parameters = LiteralParameters(statement.parameters, values)
         try:
             made = _bind_once(statement, needs, parameters, plan, hides_values=hides_values)
@@ -114,11 +115,9 @@ def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralPara
     assert literals is not None, statement
     assert isinstance(statement.tree, exp.Expr), "only queries and writes have forms"
     tree, first = copy_of(statement.tree), literals.form.first
-    nodes = [(at - first, node) for at, node in literal_nodes(tree, literals.source) if needs[at - first] != VALUE]
-    for index, node in nodes:
-        SLOT.set(node, parameters.slots[index])
-        if hides_values:
-            node.set("this", str(PLACEHOLDER_MIN + index))
+    fingerprint, texts = scan(literals.source)
+    nodes = [(at - first, node) for at, node in literal_nodes(tree, fingerprint.pieces, texts) if needs[at - first] != VALUE]
+    parameters.put_slots(nodes, hides_values=hides_values)
     with closing(parameters):
         made = plan(msgspec.structs.replace(statement, tree=tree))
     for index in _indexed(nodes, made.dependencies.named_tables):

@@ -135,11 +135,11 @@ def _with_drop_notice(statement: ParsedStatement) -> ParsedStatement:
 
 def _template(text: str, statements: tuple[ParsedStatement, ...]) -> Template | None:
     fingerprint, texts = scan(text)
-    offsets, varying = offsets_of(text), set[int]()
+    offsets, varying = offsets_of(fingerprint.pieces, texts), set[int]()
     forms: list[Form | None] = []
     for statement in statements:
         tree, start, end = statement.tree, statement.start, statement.start + len(statement.text)
-        nodes = literal_nodes(tree, text) if isinstance(tree, exp.Query | exp.Values | exp.DML) else []
+        nodes = literal_nodes(tree, fingerprint.pieces, texts) if isinstance(tree, exp.Query | exp.Values | exp.DML) else []
         if not nodes or statement.partition is not None:
             forms.append(None)
             continue

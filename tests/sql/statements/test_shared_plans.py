@@ -7,18 +7,22 @@ from pathlib import Path
 import pytest
 import trio
 
-from dsdb.sql.bind.literal_parameters import VALUE
+from dsdb.sql.bind.literal_parameters import DIGITS, KIND, VALUE, read_literals
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.statements import text_cache
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
-from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.ir.scalars import constant_of
+from dsdb.sql.parse.parser import ParsedStatement, parse_expression
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements import planning
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.text.fingerprint import joined, scan
-from dsdb.sql.types.sql_type import INT
+from dsdb.sql.types.sql_type import INT, SqlType
 from tests.seeds import seeds
 from tests.sql.conformance import LocalDatabase
 from tests.sql.golden_scripts import SCRIPTS, replayed
@@ -73,6 +77,16 @@ SHAPES = (
     "BEGIN; UPDATE t SET price = #, amount = @, n = n - #, day = @ WHERE n = # RETURNING *; DELETE FROM t WHERE id > #; ROLLBACK",
 )
 """`#` stands for a number, and `@` for a string."""
+
+
+def test_literals_have_the_values_of_their_constants_and_equal_keys_mean_equal_types() -> None:
+    types: dict[object, SqlType] = {}
+    for text in (*NUMBERS, *FLOATS, *STRINGS, "9223372036854775807", "1" + "0" * 30, "1e3", "1.5E+2", ".5", "5.", r"E'\'\n'"):
+        bound = bind_scalar(parse_expression(text), QueryScope((), ()), BindContext())
+        (kind, digits), values = read_literals([text, text], [KIND, DIGITS])
+        assert list(map(repr, values)) == [repr(constant_of(bound))] * 2, text
+        assert types.setdefault(kind, bound.type.plain) == bound.type.plain, text
+        assert types.setdefault(digits, bound.type) == bound.type, text
 
 
 @pytest.mark.parametrize("seed", seeds(quick=1, long=1))
@@ -162,6 +176,7 @@ def test_literals_that_select_an_index_stay_in_the_key() -> None:
         ("SELECT current_date = '{}'", ["2000-01-01", "2000-01-02", "today", "2000-01-03"], [False, False, True, False]),
         ("SELECT 1 = ANY ('{{{}}}'::int[])", ["2", "3", "", "1", "2,1", "2,NULL", '"1"'], [False, False, False, True, True, None, True]),
         ("SELECT pg_typeof(-{})::text", [2**31 + 1, 2**31 + 2, 2**31, 1], ["bigint", "bigint", "integer", "integer"]),
+        ("SELECT pg_typeof(-{})::text", [2**63 + 1, 2**63 + 2, 2**63 + 3, 2**63], ["numeric", "numeric", "numeric", "bigint"]),
         ("SELECT (INTERVAL '{}' HOUR)::text", ["01:00:00", "02:00:00", "03:30:00"], ["01:00:00", "02:00:00", "03:00:00"]),
     ],
 )
