@@ -38,7 +38,7 @@ from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, SPACING, Timestamp
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
-from dsdb.txn.commit.committer import ABORTED, CommitPlan, Committer, Route
+from dsdb.txn.commit.committer import CLEAN, CommitPlan, Committer, Route
 from dsdb.txn.commit.delegated import NodeRoute, RangeRoute
 from dsdb.txn.commit.staged import READ_AGE_MAX_S, FlushedRoute, StagedRoute
 from dsdb.txn.flushing import BLOCKED_MAX, MARKS_MAX, FlushedWrites
@@ -462,10 +462,9 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def _commit_by(self, route: Route) -> Timestamp | None:
         """Commit, and end the transaction.  Return None if the route has declined."""
-        committer = Committer(route)
-        if (ts := await committer.run()) is None:
+        if (ts := await Committer(route).run()) is None:
             self._services.counters.node_commits_declined += isinstance(route, NodeRoute)
-            if committer.state is ABORTED:
+            if route.state is not CLEAN:
                 self._take_new_attempt()
             return None
         self._sender.oracle.observe(ts)

@@ -1,9 +1,9 @@
 """The committer: tries a commit at rising timestamps, and settles its outcome after any failure.
 
-    prepare ─▶ refresh ─▶ send ─▶ replies ─┬─ committed ─────────────────────────▶ COMMITTED
+    prepare ─▶ refresh ─▶ send ─▶ replies ─┬─ committed ─────────────────────────▶ committed
        ▲                                   ├─ bumped ─▶ fresh timestamp ─┐
        └───────────────────────────────────┼─────────────────────────────┘
-                                           └─ an error, or no reply ─▶ `_settle` ─▶ COMMITTED, ABORTED or UNKNOWN
+                                           └─ an error, or no reply ─▶ `_settle` ─▶ committed, aborted or unknown
 
 A `Route` builds the requests and reads their replies.  docs/internals/transactions.md has the routes, and timelines.
 
@@ -41,8 +41,8 @@ from dsdb.txn.sender import Sender, first_replies
 from dsdb.txn.writes import TxnServices
 
 
-class CommitState(enum.IntEnum):
-    """What the gateway knows of an attempt."""
+class CommitState(enum.Enum):
+    """What may become of an attempt that has no outcome yet.  `Route.state` derives it from what was sent and answered."""
 
     CLEAN = enum.auto()
     """No request has had an effect, or can still have one.  The attempt may take another route."""
@@ -50,20 +50,9 @@ class CommitState(enum.IntEnum):
     """It may have intents, but only a further request could commit it."""
     IN_DOUBT = enum.auto()
     """It may commit without the gateway: a request that can commit it is unanswered, or its record is staged."""
-    COMMITTED = enum.auto()
-    ABORTED = enum.auto()
-    """It can never commit.  The transaction needs a new attempt."""
-    UNKNOWN = enum.auto()
-    """The anchor's range does not answer, or has forgotten the outcome: SQLSTATE 40003."""
 
 
-CLEAN, UNSTAGED, IN_DOUBT, COMMITTED, ABORTED, UNKNOWN = CommitState
-_NEXT = {
-    CLEAN: (IN_DOUBT,),
-    UNSTAGED: (IN_DOUBT, ABORTED),
-    IN_DOUBT: (CLEAN, UNSTAGED, IN_DOUBT, COMMITTED, ABORTED, UNKNOWN),
-}
-"""The transitions.  The other states are final."""
+CLEAN, UNSTAGED, IN_DOUBT = CommitState
 
 Verdict: TypeAlias = CommitReply | BumpReply | RecordReply | None
 """The result of a try: committed; bumped; a record that is finished or gone; or None, to try again after a split."""
@@ -107,9 +96,6 @@ class Route(msgspec.Struct, eq=False):
 
     tries_max: ClassVar[int] = 8
     """Tries before the transaction must run again.  Each bump costs one, and so does a split on the range route."""
-    state_before: ClassVar[CommitState] = CLEAN
-    state_after: ClassVar[CommitState] = CLEAN
-    """The states before the first try, and after a failed one that leaves no doubt."""
 
     plan: CommitPlan
     ts: Timestamp | None = None
@@ -117,7 +103,16 @@ class Route(msgspec.Struct, eq=False):
     meta: TxnMeta = _NO_META
     """Set by `prepare`."""
     copies: SentCopies = msgspec.field(default_factory=SentCopies)
-    """In doubt for good, once a request that can commit has lost its reply, or has staged the record.  The state then stays IN_DOUBT."""
+    """In doubt for good, once a request that can commit has lost its reply, or has staged the record."""
+    may_have_intents: bool = False
+    """Whether the gateway has sent a request that writes intents of the attempt."""
+
+    @property
+    def state(self) -> CommitState:
+        """The state of the attempt before the first try, or after one that has not committed."""
+        if self.copies.in_doubt:
+            return IN_DOUBT
+        return UNSTAGED if self.may_have_intents else CLEAN
 
     async def prepare(self) -> ReadSet | None:
         """Choose `ts` and `meta`.  Return the conditions that the requests will not carry."""
@@ -159,14 +154,12 @@ class Committer(msgspec.Struct, eq=False):
     """Commits one attempt by one route."""
 
     route: Route
-    state: CommitState = CLEAN
 
     async def run(self) -> Timestamp | None:
-        """Return the commit timestamp; None if the route has declined, which leaves the attempt CLEAN or ABORTED.
+        """Return the commit timestamp; None if the route has declined, and then the attempt is aborted unless it is CLEAN.
 
         Raises PortError, SqlError: nothing was written, except for AmbiguousCommitError.
         """
-        self.state = self.route.state_before
         try:
             # The first try nearly always commits.  It needs no cancel scope, which would cost more than the try does.
             verdict = await self._try()
@@ -182,13 +175,9 @@ class Committer(msgspec.Struct, eq=False):
             return await self._end(verdict.ts, is_recorded=True)
         return await self._settle(lost_error(verdict.status), verdict)
 
-    def _become(self, state: CommitState) -> None:
-        assert state in _NEXT[self.state], (self.state, state)
-        self.state = state
-
     async def _try(self) -> Verdict:
         """Try the commit at one timestamp."""
-        route, verdict = self.route, None
+        route = self.route
         if (reads := await route.prepare()) is not None:
             assert route.ts is not None, "the leaseholder may choose the timestamp only if it validates all conditions"
             if await refresh(route.plan.sender, route.plan.attempt, reads, route.ts):
@@ -196,17 +185,12 @@ class Committer(msgspec.Struct, eq=False):
         if route.plan.guard is not None:
             assert route.ts is not None, "the guard must run after the timestamp was issued"
             await route.plan.guard()
-        self._become(IN_DOUBT)
-        try:
-            firsts = route.send()
-            if all(firsts) and len(replies := await first_replies(firsts, is_shielded=True)) == len(firsts):
-                verdict = route.verdict(replies)
-            else:
-                with trio.CancelScope(shield=True):
-                    verdict = await route.complete(firsts)
-        finally:
-            if type(verdict) is not CommitReply and not route.copies.in_doubt:
-                self._become(route.state_after)
+        firsts = route.send()
+        if all(firsts) and len(replies := await first_replies(firsts, is_shielded=True)) == len(firsts):
+            verdict = route.verdict(replies)
+        else:
+            with trio.CancelScope(shield=True):
+                verdict = await route.complete(firsts)
         return verdict
 
     async def _retry(self, verdict: Verdict) -> CommitReply | RecordReply:
@@ -224,25 +208,27 @@ class Committer(msgspec.Struct, eq=False):
 
     async def _settle(self, why: KvError | PortError | RouteDeclined, record: RecordReply | None = None) -> Timestamp | None:
         """Abort the attempt and report `why`, or find that it has committed.  record: what the anchor's range has already answered."""
-        if self.state is not CLEAN:
+        state = self.route.state
+        if state is not CLEAN:
             try:
                 with trio.CancelScope(shield=True):
                     record = record or await self._abort_at_anchor()
             except KvError as error:
-                if self.state is IN_DOUBT:
-                    self._abandon()
+                if state is IN_DOUBT:
+                    self.route.abandon()
                     raise AmbiguousCommitError(str(error)) from why
             if record is not None and record.status is TxnStatus.COMMITTED:
+                assert state is IN_DOUBT, "only a request that can commit has this effect"
                 return await self._end(record.ts, is_recorded=True)
-            if record is not None and record.status is not TxnStatus.ABORTED and self.state is IN_DOUBT:
+            if record is not None and record.status is not TxnStatus.ABORTED and state is IN_DOUBT:
                 # Recovery may have committed it, and the tombstone of its record may be lost with a lease (rule 18).
-                self._abandon()
+                self.route.abandon()
                 raise unknown_outcome(record.status) from why
             await self._end(None, is_recorded=record is not None)
         if isinstance(why, RouteDeclined):
             return None
         if isinstance(why, KvError):
-            raise (port_error(why) if self.state is CLEAN else error_without_effect(why)) from why
+            raise (port_error(why) if state is CLEAN else error_without_effect(why)) from why
         raise why
 
     async def _abort_at_anchor(self) -> RecordReply:
@@ -261,13 +247,8 @@ class Committer(msgspec.Struct, eq=False):
             # A leaseholder has staged it, and may have shown its writes to others.  So only recovery may decide (rule 51d).
             await ConflictResolver(sender.router, sender.oracle, services.counters, services.cleaner).recover(sender, route.meta, reply)
 
-    def _abandon(self) -> None:
-        self._become(UNKNOWN)
-        self.route.abandon()
-
     async def _end(self, ts: Timestamp | None, *, is_recorded: bool) -> Timestamp | None:
         """Take an outcome, and start its clean-up (rule 20)."""
-        self._become(ABORTED if ts is None else COMMITTED)
         if (job := self.route.end(ts, is_recorded=is_recorded)) is not None:
             await self.route.plan.services.cleaner.clean_up(job)
         return ts

@@ -39,7 +39,7 @@ from dsdb.sql.ports.transactions import KeyExistsError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob
-from dsdb.txn.commit.committer import UNSTAGED, CommitState, Route, Verdict
+from dsdb.txn.commit.committer import Route, Verdict
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.isolation.read_set import ReadSet, Since
 from dsdb.txn.locking.row_locks import TxnLocks
@@ -56,8 +56,6 @@ PREWRITE_KEYS_MAX = 100_000
 
 class StagedRoute(Route):
     """The writes are still buffered.  `ts` may begin with a timestamp that another route has tried."""
-
-    state_after: ClassVar[CommitState] = UNSTAGED
 
     ts: Timestamp = MIN_TIMESTAMP
     lows: Mapping[bytes, Timestamp] = {}
@@ -140,6 +138,7 @@ class StagedRoute(Route):
 
     def send(self) -> Sequence[FirstTry | None]:
         """Send the stage of a parallel commit, and its prewrites if they are small.  The stage comes last in the list."""
+        self.may_have_intents = True
         if self.is_two_round:
             return (None,)
         sender = self.plan.sender
@@ -241,9 +240,9 @@ class FlushedRoute(StagedRoute, kw_only=True):
 
     tries_max: ClassVar[int] = 20
     """Readers may push it above each timestamp, and it would cost much to run again."""
-    state_before: ClassVar[CommitState] = UNSTAGED
 
     flushed: FlushedWrites
+    may_have_intents: bool = True
 
     async def _begin(self) -> None:
         """Choose a timestamp at or above all intents: that of the reads, if possible."""
@@ -256,7 +255,7 @@ class FlushedRoute(StagedRoute, kw_only=True):
         """Count a commit.  Only the spans of a finished record are resolved (rule 28)."""
         self.plan.services.counters.flushed_commits += ts is not None
         if not is_recorded:
-            self.abandon()
+            self.flushed.abandon()
         return self.flushed.cleanup_job(ts)
 
     def abandon(self) -> None:

@@ -27,6 +27,8 @@ of requests on broken connections that still arrive late.
 
 import logging
 import random
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from unittest import mock
@@ -53,8 +55,9 @@ from dsdb.sql.catalog.leases import NOTIFY_SECONDS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.errors import StorageError
-from dsdb.txn.commit.committer import CommitState, Committer
-from dsdb.txn.commit.staged import StagedRoute
+from dsdb.txn.commit.committer import Route
+from dsdb.txn.commit.delegated import NodeRoute, RangeRoute
+from dsdb.txn.commit.staged import FlushedRoute, StagedRoute
 from dsdb.txn.flushing import FlushedWrites
 from tests.sim.cold_reads import COLD, ColdReads
 from tests.sim.nodes.clients.bulk_clients import BULK, split_bins
@@ -347,17 +350,18 @@ class Faults:
     # ---- A gateway in the middle of a commit ----
 
     async def _lose_gateway(self, host: "Host") -> None:
-        become, network, given_up = Committer._become, self._simulation.network, trio.Event()
+        network, given_up = self._simulation.network, trio.Event()
 
-        def watch(committer: Committer, state: CommitState) -> None:
-            become(committer, state)
-            if state is CommitState.UNKNOWN:
-                given_up.set()
-            elif state is CommitState.IN_DOUBT and self._host_of(committer.route.plan.sender.router.node_id) is host:
+        def cut_off(route: Route) -> None:
+            if self._host_of(route.plan.sender.router.node_id) is host:
                 for other in self._others(host):
                     network.block(other.name, host.name)
 
-        with mock.patch.object(Committer, "_become", watch), trio.move_on_after(NO_QUORUM_S):
+        with ExitStack() as patches, trio.move_on_after(NO_QUORUM_S):
+            for kind in (RangeRoute, NodeRoute, StagedRoute):
+                patches.enter_context(_before(kind, "send", cut_off))
+            for kind in (Route, FlushedRoute):
+                patches.enter_context(_before(kind, "abandon", lambda _: given_up.set()))
             await given_up.wait()
         network.heal()
 
@@ -483,3 +487,14 @@ class Faults:
             self._events["split done"] += 1
         except (SqlError, PortError) as error:
             self._events[f"not split: {type(error).__name__}"] += 1
+
+
+def _before(kind: type[Route], name: str, act: Callable[[Route], None]) -> AbstractContextManager[object]:
+    """Call a function before each call of a route's method."""
+    method = getattr(kind, name)
+
+    def wrapped(route: Route) -> object:
+        act(route)
+        return method(route)
+
+    return mock.patch.object(kind, name, wrapped)
