@@ -14,25 +14,23 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.kv.errors import Conflict, KvError
+from dsdb.kv.errors import KvError
 from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, PASSED_KEYS_MAX, LockedReadReply, LockMode, LockWait, NewerReply
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.transactions import (
-    ConcurrentUpdateError,
     Isolation,
     KeyParts,
     LockStrength,
     RowWait,
-    StatementRetryError,
     TransactionRetryError,
 )
 from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.isolation import validation
-from dsdb.txn.isolation.read_set import ReadSet, Since
+from dsdb.txn.isolation.levels import WeakLevel
+from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.locking.row_locks import TxnLocks
 from dsdb.txn.reads import TxnReads
 
@@ -41,7 +39,7 @@ MOVES_MAX = 20
 
 _WAITS = {wait: LockWait(wait.value) for wait in RowWait}
 _MODES = {strength: LockMode(strength) for strength in LockStrength}
-_KEY_SHARE, _SKIP, _READ_COMMITTED = LockStrength.KEY_SHARE, RowWait.SKIP, Isolation.READ_COMMITTED
+_KEY_SHARE, _SKIP = LockStrength.KEY_SHARE, RowWait.SKIP
 _value_of = itemgetter(1)
 _Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
 """For each key whether it is locked, and its value."""
@@ -73,15 +71,15 @@ class TxnLockedReads(TxnReads, eq=False):
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
         if self._flushed is not None:
             await self._undo_flushed()
-        weak, written, ask = self._weak, self._buffer.by_key, _LockOptions(wait, timeout_s, strength, wanted)
+        level, written, ask = self._level, self._buffer.by_key, _LockOptions(wait, timeout_s, strength, wanted)
         rest = sorted(set(keys).difference(written))
         try:
             if not rest and strength is _KEY_SHARE:
                 found: _Locked = {}
-            elif weak is None or (self._snapshot is weak.statement and strength is not _KEY_SHARE):
+            elif level.has_one_timestamp or (self._snapshot is level.statement and strength is not _KEY_SHARE):
                 found = await self._lock(rest, ask, self._snapshot)
             else:
-                found = await self._lock_weakly(rest, ask, weak)
+                found = await self._lock_weakly(rest, ask, level)
             if len(rest) < len(keys):
                 await self._lock_written(list(filterfalse(found.__contains__, keys)), ask, found)
         except KvError as error:
@@ -119,11 +117,9 @@ class TxnLockedReads(TxnReads, eq=False):
                     continue
                 if found > newest:
                     newest, newer_key = found, keys[0]
-                if is_checked and self._weak is not None:
-                    self._weak.checks.add_packed(keys, Since(max(ts, found), self._buffer.sequence))
-            # Writes are checked from the statement's timestamp, so under READ COMMITTED that moves within `checked` too.
-            is_moving = self._weak is not None and self._weak.isolation is Isolation.READ_COMMITTED
-            for snapshot in (self._weak.statement, self._snapshot) if self._weak is not None and is_moving else (self._snapshot,):
+                if is_checked:
+                    self._level.note_locked_many(keys, max(ts, found))
+            for snapshot in self._level.snapshots_to_move(self._snapshot):
                 if snapshot.ts is not None and newest > snapshot.ts:
                     await self._move_read_ts(snapshot, newest, newer_key)
         except KvError as error:
@@ -133,33 +129,33 @@ class TxnLockedReads(TxnReads, eq=False):
 
     async def unlock(self, keys: Sequence[bytes], savepoint: int) -> None:
         """Turn the locking reads of some keys after a savepoint into plain reads (rule 36)."""
-        assert self._weak is not None, "under SERIALIZABLE the reads would still count"
+        level = self._level
+        assert not level.validates_reads, "under SERIALIZABLE the reads would still count"
         if self._buffer.written_after(savepoint) or (self._flushed is not None and self._flushed.sequence > savepoint):
             return  # a function has written meanwhile, and may rely on these rows
         keys = sorted(set(keys))
-        if self._weak.borrowed:
-            await self._refresh_borrowed(self._weak, keys, savepoint)
-        is_locked = self._weak.checks.remove_after(keys, savepoint)
+        if level.borrowed:
+            await self._refresh_borrowed(level, keys, savepoint)
+        is_locked = level.checks.remove_after(keys, savepoint)
         # A refused request for one key has taken nothing.
         if (is_locked or len(keys) > 1) and self._locks is not None:
             await self._locks.unlock_keys(keys, savepoint)
 
-    async def _refresh_borrowed(self, weak: WeakLevel, keys: Sequence[bytes], savepoint: int) -> None:
+    async def _refresh_borrowed(self, level: WeakLevel, keys: Sequence[bytes], savepoint: int) -> None:
         """Make locked reads without a timestamp part of the statement's snapshot, before they lose their checks (rule 53)."""
-        checks = weak.checks.of_keys(keys)
+        checks = level.checks.of_keys(keys)
         if any(check.sequence > savepoint for table in (checks.keys, checks.present) for check in table.values()):
             try:
                 await validation.refresh(
-                    self._sender, self.attempt, checks, weak.statement.ts or await self._take_timestamp(weak.statement)
+                    self._sender, self.attempt, checks, level.statement.ts or await self._take_timestamp(level.statement)
                 )
             except KvError as error:
-                if isinstance(error.detail, Conflict):
-                    raise StatementRetryError("another transaction changed a row that this statement had read", error.detail.key) from error
+                level.raise_statement_retry(error)
                 raise self.port_error(error) from error
 
     async def _lock(self, rest: list[bytes], ask: _LockOptions, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
-        moves, weak, locks = 0, self._weak, self._locks or self._own_locks()
+        moves, level, locks = 0, self._level, self._locks or self._own_locks()
         found: _Locked = {}
         if self._flushed is None and not locks.granted.keys().isdisjoint(rest):
             found = self._locked_before(rest, ask.strength, snapshot)
@@ -170,9 +166,9 @@ class TxnLockedReads(TxnReads, eq=False):
             await self._services.local.load_for_lock(rest, ask.wanted)
         while rest:
             current = snapshot or ReadSnapshot()
-            if snapshot is None and not moves and weak is not None and weak.isolation is _READ_COMMITTED:
+            if snapshot is None and not moves and level.has_statement_snapshots:
                 # For a constraint, the leaseholder reports a row that was created or removed since the statement began.
-                current.ts = None if self._snapshot is weak.statement else weak.statement.ts
+                current.ts = None if self._snapshot is level.statement else level.statement.ts
             ts = current.ts or self._sender.oracle.fresh_nowait()
             values = (
                 locks.read_free(self._services.local, rest, ts, _MODES[ask.strength], self._latest_savepoint, ask.wanted) if ts else None
@@ -195,9 +191,9 @@ class TxnLockedReads(TxnReads, eq=False):
             self._known.add(keys, values, None if snapshot is None else snapshot.tag, ts)
             if snapshot is not None:
                 snapshot.reads.note_keys(keys)
-            if weak is not None:
-                weak.note_locked(keys, values, ts, snapshot)
-            if weak is None or weak.may_borrow:
+            if not level.validates_reads:
+                level.note_locked(keys, values, ts, snapshot)
+            if level.has_one_timestamp or level.may_borrow:
                 locks.note_granted(keys, ask.strength)
         return found
 
@@ -205,20 +201,21 @@ class TxnLockedReads(TxnReads, eq=False):
         self, locks: TxnLocks, keys: Sequence[bytes], ask: _LockOptions, snapshot: ReadSnapshot
     ) -> LockedReadReply | NewerReply:
         """Send a request for the first keys, and give the snapshot the timestamp of its reply.  Raises KvError."""
-        weak = self._weak
-        may_borrow = weak is not None and weak.may_borrow and weak.statement.ts is None and self._flushed is None
+        level = self._level
+        may_borrow = level.may_borrow and level.statement.ts is None and self._flushed is None
         may_borrow = may_borrow and self._services.shortcuts.borrowed_timestamps
         while True:
             ts = snapshot.ts
-            earlier = snapshot.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None and not snapshot.suspended else None
+            may_refresh = level.validates_reads and ts is not None and not snapshot.suspended
+            earlier = snapshot.reads.few_keys(EARLIER_KEYS_MAX) if may_refresh else None
             wait, mode = _WAITS[ask.wait], _MODES[ask.strength]
             reply = await locks.read(keys, ts, wait, ask.timeout_s, mode, self._latest_savepoint, may_borrow, earlier, ask.wanted)
             if isinstance(reply, NewerReply) or reply.ts == ts:
                 return reply
             if earlier is not None and (snapshot.ts != ts or snapshot.reads.few_keys(EARLIER_KEYS_MAX) != earlier):
                 continue  # the transaction has read more meanwhile, which the leaseholder has not refreshed
-            if weak is not None and reply.is_borrowed:
-                weak.borrowed = max(weak.borrowed, reply.ts)
+            if reply.is_borrowed and not level.has_one_timestamp:
+                level.borrowed = max(level.borrowed, reply.ts)
             elif earlier is not None or snapshot.ts is None:
                 # Later transactions of this gateway must count as younger (rule 30).
                 self._sender.oracle.observe_fresh(reply.ts)
@@ -227,22 +224,22 @@ class TxnLockedReads(TxnReads, eq=False):
 
     def _locked_before(self, keys: list[bytes], strength: LockStrength, snapshot: ReadSnapshot | None) -> _Locked:
         """Read the keys that the transaction has locked before, without a request.  If a lock was lost, the commit still finds a change."""
-        weak, granted = self._weak, self._own_locks().granted
+        level, granted = self._level, self._own_locks().granted
         keys = [key for key in keys if key in granted and granted[key] >= strength]
-        if weak is None:
+        if level.has_one_timestamp:
             held = self._known.in_snapshot(keys, self._snapshot)
-        elif not weak.may_borrow or (strength is _KEY_SHARE and self._snapshot is weak.statement):
+        elif not level.may_borrow or (strength is _KEY_SHARE and self._snapshot is level.statement):
             return {}  # a query needs the values, and KEY SHARE does not keep them
         else:
-            held = weak.held_values(self._known, keys, strength)
+            held = level.held_values(self._known, keys, strength)
         if snapshot is not None:
             snapshot.reads.note_keys(held)
             self._known.move_into(held, snapshot)
         return {key: (True, value) for key, value in held.items()}
 
-    async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, weak: WeakLevel) -> _Locked:
+    async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, level: WeakLevel) -> _Locked:
         """Lock keys below SERIALIZABLE, under KEY SHARE or within `checked`."""
-        current, statement, is_repeatable = self._snapshot, weak.statement, weak.isolation is Isolation.REPEATABLE_READ
+        current, statement, is_repeatable = self._snapshot, level.statement, not level.has_statement_snapshots
         if ask.strength is _KEY_SHARE:
             found = await self._lock(keys, ask, None)
             if current is statement:
@@ -257,7 +254,7 @@ class TxnLockedReads(TxnReads, eq=False):
         # The statement's writes are checked from its own timestamp, so that must pass the rows for which it has waited.
         found = await self._lock(keys, ask, statement)
         if current.ts is not None and statement.ts is not None and current.ts < statement.ts:
-            weak.close(current)
+            level.close(current)
             self._set_read_ts(current, statement.ts)
         return found
 
@@ -272,29 +269,18 @@ class TxnLockedReads(TxnReads, eq=False):
 
     async def _move_read_ts(self, snapshot: ReadSnapshot, above: Timestamp, key: bytes) -> None:
         """Move a snapshot above the newer version of a locked key, after a refresh of its reads (rules 5 and 7).  Raises KvError."""
-        weak = self._weak
-        if weak is not None and (snapshot is not weak.statement or snapshot.ts is None):
-            weak.close(snapshot)  # the commit refreshes these reads
+        level = self._level
+        if not level.prepare_move(snapshot, key):
             return
-        if weak is not None and weak.isolation is Isolation.REPEATABLE_READ:
-            raise ConcurrentUpdateError("another transaction changed a row after this transaction had begun", key)
         ts = await self._sender.fresh(above=above)
         if snapshot.ts is not None:
             try:
                 await self._refresh(snapshot.conditions(self._buffer.by_key, keeps_filters=True), ts)
             except KvError as error:
-                if weak is not None and isinstance(error.detail, Conflict):
-                    raise StatementRetryError("another transaction changed a row that this statement had read", error.detail.key) from error
+                level.raise_statement_retry(error)
                 raise
-        if weak is not None:
-            weak.note_writes()
+        level.note_writes()
         self._set_read_ts(snapshot, ts)
-
-    def _read_set(self, *, keeps_filters: bool = False) -> ReadSet:
-        """Return the conditions of the commit, each with its low.  keeps_filters: as in `ReadSet.since`."""
-        if self._weak is None:
-            return self._snapshot.conditions(self._buffer.by_key, keeps_filters=keeps_filters)
-        return self._weak.complete_checks()
 
     async def _refresh(self, reads: ReadSet, ts: Timestamp) -> None:
         if await validation.refresh(self._sender, self.attempt, reads, ts):

@@ -11,7 +11,7 @@ Invariants:
 - A transaction that has flushed confirms its intents after each read, before it returns the rows (rule 68).
 - Buffered and cached rows may have references in place of any large values.  A read expands those that it wants before it returns them.
 
-Not here: `locked_reads`; what a commit checks below SERIALIZABLE (`isolation.weak_level`).
+Not here: `locked_reads`; what a commit checks below SERIALIZABLE (`isolation.levels`).
 """
 
 import contextlib
@@ -41,9 +41,9 @@ from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.buffer import BufferPosition, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.isolation.known_rows import KnownRows
+from dsdb.txn.isolation.levels import SERIALIZABLE, Level, WeakLevel
 from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import LatchedSnapshot, ReadSnapshot, UnrecordedReads
-from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
 from dsdb.txn.range_reads import FEW_SCANS, SCAN_ROWS_MAX, Cursor, ExpectedLookups, RangeReads, ScanAsked
@@ -58,6 +58,7 @@ EXPANDED_BYTES_MAX = 2 << 20
 
 _key_of, _value_of = itemgetter(0), itemgetter(1)
 _NO_CONTEXT = contextlib.nullcontext()
+_SERIALIZABLE, _READ_COMMITTED = Isolation.SERIALIZABLE, Isolation.READ_COMMITTED
 
 
 class TxnReads(TxnWrites, eq=False):
@@ -67,8 +68,8 @@ class TxnReads(TxnWrites, eq=False):
     """The snapshot that reads use now."""
     isolation: Isolation = Isolation.SERIALIZABLE
     """Others only read it."""
-    _weak: WeakLevel | None = None
-    """None under SERIALIZABLE."""
+    _level: Level = SERIALIZABLE
+    """Does all that depends on the isolation level."""
     _expected: ExpectedLookups = None
     """For the next read."""
     _known: KnownRows = msgspec.field(default_factory=KnownRows)
@@ -98,58 +99,59 @@ class TxnReads(TxnWrites, eq=False):
         """Set the isolation level, before the first read.  A read of the past has one timestamp at every level, and stays serializable."""
         if level is self.isolation or self._past is not None:
             return
-        if self._weak is not None and level is Isolation.READ_COMMITTED:
-            self._weak.isolation = level
-        elif self._snapshot.ts is not None or (self._weak is not None and (self._weak.latest or self._weak.borrowed)):
+        current = self._level
+        if not current.has_one_timestamp and level is _READ_COMMITTED:
+            current.has_statement_snapshots = True
+        elif self._snapshot.ts is not None or current.latest or current.borrowed:
             raise InvalidTransactionStateError("the isolation level cannot change after the transaction has read")
         else:
-            self._weak = None if level is Isolation.SERIALIZABLE else WeakLevel(level, self._snapshot, self._buffer)
+            self._level = SERIALIZABLE if level is _SERIALIZABLE else WeakLevel(level is _READ_COMMITTED, self._snapshot, self._buffer)
         self.isolation = level
 
     def end_snapshot(self) -> None:
         """Continue under READ COMMITTED if it is serializable and has not written.  Its reads so far become checked ones (rule 36)."""
-        if self._weak is not None or self._past is not None or self._buffer.by_key or self._flushed is not None:
+        if not self._level.validates_reads or self._past is not None or self._buffer.by_key or self._flushed is not None:
             return
-        self.isolation, self._weak = Isolation.READ_COMMITTED, WeakLevel(Isolation.READ_COMMITTED, self._snapshot, self._buffer)
+        level = WeakLevel(has_statement_snapshots=True, statement=self._snapshot, _buffer=self._buffer)
+        self.isolation, self._level = _READ_COMMITTED, level
         if self._snapshot.ts is not None:
-            self._weak.checks = self._snapshot.conditions(())
-            self._weak.note_timestamp(self._snapshot.ts, self._snapshot.taken_at_s)
+            level.checks = self._snapshot.conditions(())
+            level.note_timestamp(self._snapshot.ts, self._snapshot.taken_at_s)
         self.begin_statement()
 
     def begin_statement(self) -> None:
         """Under READ COMMITTED, let the next read take a new timestamp.  Under REPEATABLE READ, note that the snapshot is final."""
-        if self._weak is not None:
-            assert self._snapshot is self._weak.statement, "not within `checked`"
+        if not self._level.has_one_timestamp:
+            assert self._snapshot is self._level.statement, "not within `checked`"
             self._start_ts = self._start_ts or self._snapshot.ts
-            self._snapshot = self._weak.begin_statement()
+            self._snapshot = self._level.begin_statement()
             if self._snapshot.ts is not None:
                 self._own_locks().final_ts = self._snapshot.ts
 
     @contextlib.contextmanager
     def nested_statement(self) -> Iterator[None]:
         """Under READ COMMITTED, read at a new timestamp, and then return to the present one (rule 47).  Not within `checked`."""
-        weak = self._weak
-        if weak is None or weak.isolation is not Isolation.READ_COMMITTED or self._snapshot is not weak.statement:
+        level = self._level
+        if not level.has_statement_snapshots or self._snapshot is not level.statement:
             yield
             return
         self._start_ts = self.start_ts
-        self._snapshot = weak.begin_nested()
+        self._snapshot = level.begin_nested()
         try:
             yield
         finally:
-            self._snapshot = weak.end_nested()
+            self._snapshot = level.end_nested()
 
     def checked(self) -> AbstractContextManager[None]:
         """Read at a fresh timestamp, and check these reads at the commit (rule 36).  Under SERIALIZABLE nothing changes."""
-        if self._weak is None:
+        if self._level.validates_reads:
             return _NO_CONTEXT
-        return _CheckedReads(self, self._weak, ReadSnapshot(sequence=self._buffer.sequence), self._snapshot)
+        return _CheckedReads(self, self._level, ReadSnapshot(sequence=self._buffer.sequence), self._snapshot)
 
     def rollback_to(self, savepoint: int) -> None:
         """Discard the writes after a savepoint, and all later savepoints.  Below SERIALIZABLE, also the checks after it."""
         super().rollback_to(savepoint)
-        if self._weak is not None:
-            self._weak.checks.rollback_to(savepoint)
+        self._level.rollback_to(savepoint)
         if self._undo_to is not None:
             self._known.clear()
 
@@ -363,15 +365,15 @@ class TxnReads(TxnWrites, eq=False):
         if latched.has_timestamp or latched.low > latched.high:
             counters.fenced_queries_failed += 1
             return Latching.FAILED
-        if self._weak is not None:
-            self._weak.borrowed = max(self._weak.borrowed, latched.low)
+        if not self._level.has_one_timestamp:
+            self._level.borrowed = max(self._level.borrowed, latched.low)
         self._sender.oracle.observe(latched.high)
         counters.fenced_queries += 1
         return Latching.LATCHED
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
-        if self._flushed is not None and self._weak is None:
+        if self._flushed is not None and self._level.validates_reads:
             # A row may be one of its own, which a rollback to a savepoint removes.
             return [value is not None for value in await self.get(keys, NO_LARGE_VALUES)]
         with self.checked():
@@ -396,9 +398,9 @@ class TxnReads(TxnWrites, eq=False):
             return False
         if write.must_be_absent:
             return True
-        if self._weak is None:
+        if self._level.validates_reads:
             return self.has_read((key,)) and self._known.rows[key].value is None
-        row = self._known.under_condition(key, self._weak.checks.keys.get(key))
+        row = self._known.under_condition(key, self._level.checks.keys.get(key))
         return row is not None and row.value is None
 
     def has_written_row(self, key: bytes) -> bool:
@@ -421,7 +423,7 @@ class TxnReads(TxnWrites, eq=False):
             yield found
         except SqlError:
             # The error may depend on the rows, and the transaction may go on from a savepoint.
-            if self._weak is None:
+            if self._level.validates_reads:
                 found.keep()
             raise
         finally:
@@ -429,7 +431,7 @@ class TxnReads(TxnWrites, eq=False):
 
     def note_skipping(self) -> None:
         """Note that a read has left rows out, which no refresh will cover."""
-        if self._weak is None and self.skipping_ts is None:
+        if self._level.validates_reads and self.skipping_ts is None:
             self.skipping_ts = self._snapshot.ts
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
@@ -549,8 +551,8 @@ class TxnReads(TxnWrites, eq=False):
         if snapshot.ts is not None:
             self._known.keep_refreshed(snapshot)
         snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
-        if self._weak is not None:
-            self._weak.note_timestamp(ts, snapshot.taken_at_s)
+        if not self._level.has_one_timestamp:
+            self._level.note_timestamp(ts, snapshot.taken_at_s)
         if self._sample is not None and not self.latch_until and self._past is None:
             self._sample.timestamps += 1
         if self.latched is not None:
@@ -561,15 +563,15 @@ class _CheckedReads(msgspec.Struct):
     """The context of `TxnReads.checked`."""
 
     txn: TxnReads
-    weak: WeakLevel
+    level: WeakLevel
     inner: ReadSnapshot
     outer: ReadSnapshot
 
     def __enter__(self) -> None:
         self.txn._snapshot = self.inner
-        self.weak.checked.append(self.inner)
+        self.level.checked.append(self.inner)
 
     def __exit__(self, *_: object) -> None:
         self.txn._snapshot = self.outer
-        self.weak.checked.remove(self.inner)
-        self.weak.close(self.inner)
+        self.level.checked.remove(self.inner)
+        self.level.close(self.inner)

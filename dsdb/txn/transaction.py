@@ -9,7 +9,7 @@ Invariants:
 - The oracle issued every commit timestamp after the transaction began.
 - Before `commit`, only flushed intents leave the gateway.  Nobody reads them unless the record becomes COMMITTED.
 
-Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
+Not here: what a commit checks below SERIALIZABLE (`isolation.levels`).
 """
 
 from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
@@ -90,7 +90,7 @@ class KvTransaction(TxnLockedReads, eq=False):
         flushed = self._flushed
         return TransactionState(
             attempt=self.attempt,
-            read_timestamp=self._snapshot.ts if self._weak is None else self._weak.oldest,
+            read_timestamp=self._level.oldest_read(self._snapshot),
             writes=len(self._buffer.by_key) + (0 if flushed is None else flushed.writes),
             bytes=self._buffer.size_bytes + (0 if flushed is None else flushed.bytes),
             is_committing=self._is_committing,
@@ -140,7 +140,7 @@ class KvTransaction(TxnLockedReads, eq=False):
         """Check that the locks of queries were not lost to others (rule 59).  Raises PortError."""
         if self._query_locks is not None and self._query_locks.may_be_lost(self.attempt):
             try:
-                await self._query_locks.confirm(self.attempt, self._snapshot.ts, self._weak, is_large=self._own_locks().is_large)
+                await self._query_locks.confirm(self.attempt, self._snapshot.ts, self._level, is_large=self._own_locks().is_large)
             except KvError as error:
                 raise self.port_error(error) from error
 
@@ -163,23 +163,21 @@ class KvTransaction(TxnLockedReads, eq=False):
         await self._undo_flushed()
         if not self._buffer.by_key:
             return
-        weak = self._weak
-        snapshot = self._snapshot if weak is None else weak.statement
+        level = self._level
+        snapshot = level.plain_snapshot(self._snapshot)
         ts = snapshot.ts or await self._take_timestamp(snapshot)
         snapshot.reads.note_written(self._buffer.by_key)
         try:
-            if weak is not None:
-                await weak.before_flush(self._sender, self.attempt, ts)
+            await level.before_flush(self._sender, self.attempt, ts)
             marks = sorted([*self._marks, *[mark.sequence for mark in self._buffer.marks]])
             layers = self._buffer.layers(marks)
             if self._flushed is None:
                 self._flushed = await self._new_flushed_writes(next(iter(layers[0].writes)), snapshot)
                 self._own_locks().confirm_intents = self._flushed.confirm_intents
-            await self._flushed.flush(layers, marks, ts, partial(self.lock_writes, timeout_s), is_checked=weak is not None)
+            await self._flushed.flush(layers, marks, ts, partial(self.lock_writes, timeout_s), is_checked=level.checks_writes)
         except KvError as error:
             raise self.port_error(error) from error
-        if weak is not None:
-            weak.after_flush()
+        level.after_flush()
         # From now on, reads must find these writes in the ranges.
         self._known.clear()
         self._buffer.clear()
@@ -205,7 +203,7 @@ class KvTransaction(TxnLockedReads, eq=False):
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot write")
         await self._undo_flushed()
-        snapshot = self._snapshot if self._weak is None else self._weak.statement
+        snapshot = self._level.plain_snapshot(self._snapshot)
         ts = snapshot.ts or await self._take_timestamp(snapshot)
         if self._flushed is None:
             self._flushed = await self._new_flushed_writes(first_key, snapshot)
@@ -215,7 +213,7 @@ class KvTransaction(TxnLockedReads, eq=False):
         mark = max([self._latest_savepoint, *[mark.sequence for mark in self._buffer.marks]])
         prepare = partial(self._before_block, snapshot, ts)
         # A newer version of a row that was read would fail the commit, after all the other blocks.
-        is_checked = self._weak is not None or snapshot.reads.covers(span)
+        is_checked = self._level.checks_writes or snapshot.reads.covers(span)
         return BlockPlace(self._flushed, ts, self._buffer.savepoint(), mark, is_checked, prepare)
 
     async def _before_block(self, snapshot: ReadSnapshot, ts: Timestamp, keys: Sequence[bytes]) -> set[bytes]:
@@ -223,15 +221,14 @@ class KvTransaction(TxnLockedReads, eq=False):
         self._known.clear()
         if snapshot.reads.present:
             snapshot.reads.note_written(set(keys))
-        if self._weak is not None:
-            await self._weak.before_block(self._sender, self.attempt, ts, keys)
+        await self._level.before_block(self._sender, self.attempt, ts, keys)
         return self._buffer.by_key.keys() & keys if self._buffer.by_key else set()
 
     # ---- Committing ----
 
     async def check_locks(self, savepoint: int | None) -> None:
         """Make the commit's checks of locked rows now; see `dsdb.sql.ports.transactions.Transaction.check_locks`."""
-        if self._weak is not None and (checks := self._weak.checks.of_keys_before(savepoint)):
+        if checks := self._level.checks_before(savepoint):
             try:
                 await validation.refresh(self._sender, self.attempt, checks, await self._sender.fresh())
             except KvError as error:
@@ -251,7 +248,7 @@ class KvTransaction(TxnLockedReads, eq=False):
             if self._locks is not None:
                 self._locks.end()
                 await self._locks.wait_released()
-            ts = (None if self._weak is None else self._weak.latest) or self._snapshot.ts or await self.read_timestamp()
+            ts = self._level.latest or self._snapshot.ts or await self.read_timestamp()
             if deadline is not None and ts >= deadline and self._past is None:
                 raise deadline_exceeded()
             return ts
@@ -321,10 +318,10 @@ class KvTransaction(TxnLockedReads, eq=False):
     async def _raise_commit_ts(self) -> None:
         """Make the commit lie above all that has ended so far, also a LISTEN or another notifier (rule 45).  Raises PortError, SqlError."""
         try:
-            if self._weak is None:
+            if self._level.has_one_timestamp:
                 await self._move_read_ts(self._snapshot, self._sender.oracle.latest, b"")
             else:
-                self._weak.note_timestamp(await self._sender.fresh(), self._sender.now())
+                self._level.note_timestamp(await self._sender.fresh(), self._sender.now())
         except KvError as error:
             found = self.port_error(error)
             self._services.counters.note_end(found)
@@ -335,16 +332,16 @@ class KvTransaction(TxnLockedReads, eq=False):
         sender = self._sender
         sender.room = min(ROOM_PER_WRITE * (self.describe().writes + SPACING), ROOM_MAX)
         try:
-            if self._weak is not None:
-                self._weak.note_timestamp(await sender.fresh(), sender.now())
-            elif not self._read_set().spans:
+            if not self._level.has_one_timestamp:
+                self._level.note_timestamp(await sender.fresh(), sender.now())
+            elif not self._snapshot.conditions(self._buffer.by_key).spans:
                 await self._move_unless_changed(await sender.fresh())
         except KvError as error:
             raise self.port_error(error) from error
 
     async def _move_unless_changed(self, ts: Timestamp) -> None:
         """Move reads of single keys to a timestamp, unless a key has changed that the transaction does not write.  Raises KvError."""
-        others, flushed_spans = self._read_set(), () if self._flushed is None else self._flushed.spans
+        others, flushed_spans = self._snapshot.conditions(self._buffer.by_key), () if self._flushed is None else self._flushed.spans
         written = others.of_keys(
             [key for key in others.keys if key in self._buffer.by_key or any(span.contains(key) for span in flushed_spans)]
         )
@@ -414,17 +411,17 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def _commit_writes(self, deadline: Timestamp | None) -> Timestamp:
         """Take the routes that fit, the cheapest first.  After WriteBlockedError the transaction keeps its locks for another commit."""
-        self._is_committing, sender, weak = True, self._sender, self._weak
-        reads = self._read_set(keeps_filters=self._flushed is not None)
-        plan = self._plan(deadline, reads, self._snapshot.ts if weak is None else weak.commit_ts(sender.now()))
+        self._is_committing, sender, level = True, self._sender, self._level
+        reads, read_ts = level.commit_reads(self._snapshot, self._buffer.by_key, sender, self._flushed is not None)
+        plan = self._plan(deadline, reads, read_ts)
         if self._flushed is not None:
             plan = replace(await self._at_one_timestamp(plan), sender=sender.for_commit(self._flushed.sender_type))
             return await self._commit_staged(FlushedRoute(plan, flushed=self._flushed))
-        in_range = RangeRoute.of(plan, sender.router.cache.lookup(plan.keys[0])) if weak is None else None
+        in_range = RangeRoute.of(plan, sender.router.cache.lookup(plan.keys[0])) if level.has_one_timestamp else None
         if in_range is None or not in_range.carries_all():
             if (at_node := NodeRoute.of(plan, self._buffer.size_bytes)) and (ts := await self._commit_by(at_node)):
                 return ts
-            lows = {} if weak is None else _lows_for_intents(plan)
+            lows = _lows_for_intents(plan) if level.checks_writes else {}
             plan = await self._at_one_timestamp(replace(plan, attempt=self.attempt, locks=self._locks), lows)
             try:
                 in_range = None if lows else RangeRoute.of(plan, await sender.lookup(plan.keys[0]))
@@ -442,10 +439,10 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def _at_one_timestamp(self, plan: CommitPlan, carried: Collection[bytes] = ()) -> CommitPlan:
         """Refresh the conditions of a weaker level up to one timestamp, but for some keys (rule 36).  Raises PortError, SqlError."""
-        if self._weak is None:
+        if self._level.has_one_timestamp:
             return plan
         try:
-            snapshot = await self._weak.settle(self._sender, self._services.counters, self.attempt, carried)
+            snapshot = await self._level.settle(self._sender, self._services.counters, self.attempt, carried)
         except KvError as error:
             raise self.port_error(error) from error
         return replace(plan, reads=snapshot.conditions(plan.writes), read_ts=snapshot.ts, read_at_s=snapshot.taken_at_s)

@@ -7,7 +7,7 @@
     filtered            no row that passes a filter has changed           scans of large writes                        rule 61
     equal               keys and spans have the same rows                 speculative reads                            rule 65
 
-The isolation level only decides what enters: under SERIALIZABLE every read, and below it what `weak_level` chooses.  The conditions of a
+The isolation level only decides what enters: under SERIALIZABLE every read, and below it what a `WeakLevel` chooses.  The conditions of a
 `ReadSnapshot` have no low of their own, because its timestamp may still move; `since` gives them one.
 
 Invariants:

@@ -1,6 +1,6 @@
 """A read timestamp, and what was read at it.
 
-A serializable transaction has one read snapshot.  A weaker one has further ones for statements and for checked reads (`weak_level`).
+A serializable transaction has one read snapshot.  A weaker one has further ones for statements and for checked reads (`levels`).
 
 Invariants:
 - All its conditions hold at the timestamp.  That moves only after a refresh (rule 7).

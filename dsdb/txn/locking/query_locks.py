@@ -14,11 +14,10 @@ from itertools import islice
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import LOCKED_KEYS_MAX, KeepLocksReply, KeepLocksRequest
-from dsdb.sql.ports.transactions import Isolation, LockStrength, RowTakenError, TransactionRetryError
+from dsdb.sql.ports.transactions import LockStrength, RowTakenError, TransactionRetryError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.isolation import validation
-from dsdb.txn.isolation.read_set import ReadSet, Since
-from dsdb.txn.isolation.weak_level import WeakLevel
+from dsdb.txn.isolation.levels import Level
 from dsdb.txn.sender import Sender
 
 TRUSTED_S = 0.5
@@ -55,7 +54,7 @@ class QueryLocks:
         """Tell whether the commit of an attempt must `confirm` the locks."""
         return attempt != self._attempt or self._sender.now() - self._since >= TRUSTED_S
 
-    async def confirm(self, attempt: AttemptId, read_ts: Timestamp | None, weak: WeakLevel | None, *, is_large: bool) -> None:
+    async def confirm(self, attempt: AttemptId, read_ts: Timestamp | None, level: Level, *, is_large: bool) -> None:
         """Return if the attempt has its locks, or their loss has done no harm.  Raises TransactionRetryError, KvError.
 
         is_large: it has more locks than ranges keep, so that a replay would lose some again.
@@ -69,23 +68,13 @@ class QueryLocks:
         )
         if all(reply.are_held for _, reply in replies if isinstance(reply, KeepLocksReply)):
             return
+        checks = level.checks_of_locks({key: strength for key, (_, strength) in self._keys.items()}, read_ts)
         try:
-            await validation.refresh(sender, attempt, self._checks(read_ts, weak), await sender.fresh())
+            await validation.refresh(sender, attempt, checks, await sender.fresh())
         except KvError as error:
             if isinstance(error.detail, Conflict):
                 message = "this transaction lost its lock on the row, and another one changed the row"
                 raise RowTakenError(message, error.detail.key, error.detail.ts) from error
             raise
-        if weak is not None and weak.isolation is Isolation.READ_COMMITTED and not is_large:
+        if level.has_statement_snapshots and not is_large:
             raise TransactionRetryError("this transaction lost a lock, and another one may have had it meanwhile")
-
-    def _checks(self, read_ts: Timestamp | None, weak: WeakLevel | None) -> ReadSet:
-        if weak is not None:
-            checks = weak.checks.of_keys(self._keys)
-            checks.packed = weak.checks.packed
-            return checks
-        assert read_ts is not None, "a query has read the rows"
-        checks = ReadSet()
-        for key, (_, strength) in self._keys.items():
-            (checks.add_present if strength is LockStrength.KEY_SHARE else checks.add_keys)((key,), Since(read_ts))
-        return checks

@@ -28,6 +28,7 @@ from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.buffer import BufferPosition, WriteBuffer
 from dsdb.txn.commit.delegated import FollowerLogs, NodeRoute
+from dsdb.txn.isolation.levels import SERIALIZABLE
 from dsdb.txn.isolation.read_set import NO_LOW, ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.range_reads import Cursor, ScanAsked
@@ -137,7 +138,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
             self.stop_speculating()  # it expects to meet locks
         if not self._will_speculate(keys):
             return await super().get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength, wanted=wanted)
-        locks, is_constraint = self._unchecked.locks, self._weak is not None and self._snapshot is not self._weak.statement
+        locks, is_constraint = self._unchecked.locks, not self._level.has_one_timestamp and self._snapshot is not self._level.statement
         for key in keys:
             locks[key] = max(strength, locks.get(key, strength))
         values = self._speculative_get(keys, only_existence=is_constraint and strength is LockStrength.KEY_SHARE)
@@ -219,7 +220,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
         """Become a serializable attempt that has read nothing yet."""
         if self._has_failed or self._bytes_left < 0:
             self._fail()
-        self.is_speculative, self._weak, self._expected = False, None, None
+        self.is_speculative, self._level, self._expected = False, SERIALIZABLE, None
 
     async def _commit_delegated(self, deadline: Timestamp | None) -> Timestamp | None:
         """Commit with one request.  Return None, without an effect, if that is not possible."""

@@ -3,12 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from dsdb.sql.ports.transactions import Isolation
 from dsdb.store.evaluation import validation
 from dsdb.txn import KvTransaction
+from dsdb.txn.isolation.levels import WeakLevel
 from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.isolation.weak_level import WeakLevel
 from tests.sim.mutants.protocol_mutants import Mutant
 
 
@@ -48,9 +47,9 @@ def repeatable_reads_take_new_snapshots(patch: pytest.MonkeyPatch) -> None:
     """REPEATABLE READ takes a snapshot for each statement (rule 36)."""
 
     def begin_statement(self: WeakLevel) -> ReadSnapshot:
-        level, self.isolation = self.isolation, Isolation.READ_COMMITTED
+        before, self.has_statement_snapshots = self.has_statement_snapshots, True
         snapshot = original(self)
-        self.isolation = level
+        self.has_statement_snapshots = before
         return snapshot
 
     original = WeakLevel.begin_statement
