@@ -2,8 +2,10 @@
 
     flush ─▶ begin, at the anchor's range: a PENDING record that lists the spans about to be written
         └──▶ prewrite by range, one layer of the buffer after the other ─▶ all acknowledged, at or below `highest_ts`
-    roll_back ─▶ overwrite the discarded writes in these spans with the writes before them, or with nothing
+    note_rollback ─▶ later, apply_undo ─▶ overwrite the discarded writes in these spans with the writes before them, or with nothing
     confirm_intents ─▶ is the last confirmation recent? ─ no ─▶ a heartbeat ─▶ is the record still PENDING?
+
+Until its first flush or block, an attempt has `NOTHING_FLUSHED`, which answers the same questions.
 
 Invariants:
 - first_ts and the anchor are fixed before the first intent is written, and never change afterwards.
@@ -17,8 +19,9 @@ Not here: the buffer (`buffer`), the commit (`commit.staged`).
 """
 
 import math
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
 from functools import partial
+from typing import ClassVar, Literal, TypeAlias
 
 import msgspec
 import trio
@@ -45,7 +48,7 @@ from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.txn.buffer import Layer
+from dsdb.txn.buffer import Layer, WriteBuffer
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
@@ -73,8 +76,43 @@ SORTED_AT_ONCE = 8_192
 """Keys sorted without a pause: some milliseconds."""
 
 
+class Undo(msgspec.Struct, frozen=True):
+    """A rollback to a savepoint, whose discarded intents still have to be overwritten (rule 29)."""
+
+    savepoint: int
+    sequence: int
+    """Of the intents that overwrite them.  It is taken at the rollback, so that all later writes have a higher one."""
+    is_lossy: bool
+    """The savepoint was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
+
+
+class NothingFlushed:
+    """Stands in for `FlushedWrites` while all writes of an attempt are in its buffer.  All attempts share `NOTHING_FLUSHED`."""
+
+    has_begun: ClassVar[Literal[False]] = False
+    undo: ClassVar[None] = None
+    spans: ClassVar[tuple[Span, ...]] = ()
+    sequence: ClassVar[int] = 0
+    bytes: ClassVar[int] = 0
+    writes: ClassVar[int] = 0
+
+    async def confirm_intents(self) -> None:
+        """Return, because nobody can remove buffered writes."""
+
+    def note_rollback(self, savepoint: int, kept: Container[int], buffer: WriteBuffer) -> None:
+        """Do nothing, because the buffer has discarded the writes."""
+
+    async def apply_undo(self) -> None:
+        """Do nothing, because no intent needs it."""
+
+    def abort_later(self) -> None:
+        """Do nothing, because the attempt has no record."""
+
+
 class FlushedWrites:
     """The flushed writes of one attempt."""
+
+    has_begun: ClassVar[Literal[True]] = True
 
     def __init__(
         self,
@@ -106,10 +144,12 @@ class FlushedWrites:
         """Rows of the block intents that lie among other rows (rule 48)."""
         self.sender_type: type[Sender] = Sender
         """Patient from the first block on."""
+        self.undo: Undo | None = None
+        """The earliest rollback that is not applied yet.  Every read, flush and commit first calls `apply_undo`."""
         self._has_record = False
         self._record_lock = trio.Lock()
         """Held while the record is changed, so that a slower request cannot replace its list of spans by a shorter one."""
-        self.read_lock = trio.Lock()
+        self._undo_lock = trio.Lock()
         """Held while a read undoes writes.  Meanwhile they count as lost, so other reads of the statement must wait."""
         self._router = router
         self._oracle = oracle
@@ -287,9 +327,29 @@ class FlushedWrites:
         self._counters.blocks += 1
         self._count(rows, size_bytes)
 
-    def may_exceed(self, sequence: int) -> bool:
-        """Tell whether intents may lie above a sequence.  A flush or block that has failed may have written some."""
-        return self.sequence > sequence or self.is_lost or self.is_broken
+    # ---- Rollbacks to savepoints ----
+
+    def note_rollback(self, savepoint: int, kept: Container[int], buffer: WriteBuffer) -> None:
+        """Note that the writes after a savepoint are discarded.  kept: the savepoints whose earlier writes the intents keep."""
+        # A flush or block that has failed may have written some intents.
+        has_later_intents = self.sequence > savepoint or self.is_lost or self.is_broken
+        if has_later_intents and (self.undo is None or savepoint < self.undo.savepoint):
+            self.undo = Undo(savepoint, buffer.savepoint(), is_lossy=savepoint not in kept)
+
+    async def apply_undo(self) -> None:
+        """Overwrite the writes that were rolled back, if any.  Raises PortError."""
+        if self.undo is None:
+            return
+        async with self._undo_lock:
+            if (undo := self.undo) is None:
+                return  # another read has done it
+            if undo.is_lossy:
+                self.is_lost = True
+            try:
+                await self.roll_back(undo.savepoint, undo.sequence)
+            except KvError as error:
+                raise port_error(error) from error
+            self.undo = None
 
     async def roll_back(self, to_sequence: int, sequence: int) -> None:
         """Overwrite the writes above a sequence (rule 29).
@@ -366,6 +426,10 @@ class FlushedWrites:
 
     def _forget(self) -> None:
         self._heartbeats.stop_record_heartbeats(self.meta.attempt)
+
+
+Flushed: TypeAlias = NothingFlushed | FlushedWrites
+NOTHING_FLUSHED = NothingFlushed()
 
 
 async def _sorted_keys(writes: Iterable[bytes]) -> list[bytes]:

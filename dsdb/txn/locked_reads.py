@@ -69,8 +69,8 @@ class TxnLockedReads(TxnReads, eq=False):
         """Lock keys, then read them.  A key that this transaction has written is only locked to strengthen a lock that it may have."""
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
-        if self._flushed is not None:
-            await self._undo_flushed()
+        if self._flushed.undo is not None:
+            await self._flushed.apply_undo()
         level, written, ask = self._level, self._buffer.by_key, _LockOptions(wait, timeout_s, strength, wanted)
         rest = sorted(set(keys).difference(written))
         try:
@@ -84,7 +84,7 @@ class TxnLockedReads(TxnReads, eq=False):
                 await self._lock_written(list(filterfalse(found.__contains__, keys)), ask, found)
         except KvError as error:
             raise self.port_error(error) from error
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             await self._flushed.confirm_intents()
         if wait is _SKIP:
             self.note_skipping()
@@ -106,7 +106,7 @@ class TxnLockedReads(TxnReads, eq=False):
         """Lock keys without reading them; see `dsdb.sql.ports.transactions.Transaction.lock_many`."""
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
-        await self._undo_flushed()
+        await self._flushed.apply_undo()
         ts, newest, newer_key = await self.read_timestamp(), MIN_TIMESTAMP, b""
         try:
             async for keys in parts:
@@ -131,7 +131,7 @@ class TxnLockedReads(TxnReads, eq=False):
         """Turn the locking reads of some keys after a savepoint into plain reads (rule 36)."""
         level = self._level
         assert not level.validates_reads, "under SERIALIZABLE the reads would still count"
-        if self._buffer.written_after(savepoint) or (self._flushed is not None and self._flushed.sequence > savepoint):
+        if self._buffer.written_after(savepoint) or self._flushed.sequence > savepoint:
             return  # a function has written meanwhile, and may rely on these rows
         keys = sorted(set(keys))
         if level.borrowed:
@@ -157,7 +157,7 @@ class TxnLockedReads(TxnReads, eq=False):
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
         moves, level, locks = 0, self._level, self._locks or self._own_locks()
         found: _Locked = {}
-        if self._flushed is None and not locks.granted.keys().isdisjoint(rest):
+        if not self._flushed.has_begun and not locks.granted.keys().isdisjoint(rest):
             found = self._locked_before(rest, ask.strength, snapshot)
             rest = list(filterfalse(found.__contains__, rest))
         if self._sample is not None:
@@ -202,7 +202,7 @@ class TxnLockedReads(TxnReads, eq=False):
     ) -> LockedReadReply | NewerReply:
         """Send a request for the first keys, and give the snapshot the timestamp of its reply.  Raises KvError."""
         level = self._level
-        may_borrow = level.may_borrow and level.statement.ts is None and self._flushed is None
+        may_borrow = level.may_borrow and level.statement.ts is None and not self._flushed.has_begun
         may_borrow = may_borrow and self._services.shortcuts.borrowed_timestamps
         while True:
             ts = snapshot.ts

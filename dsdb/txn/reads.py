@@ -110,7 +110,7 @@ class TxnReads(TxnWrites, eq=False):
 
     def end_snapshot(self) -> None:
         """Continue under READ COMMITTED if it is serializable and has not written.  Its reads so far become checked ones (rule 36)."""
-        if not self._level.validates_reads or self._past is not None or self._buffer.by_key or self._flushed is not None:
+        if not self._level.validates_reads or self._past is not None or self._buffer.by_key or self._flushed.has_begun:
             return
         level = WeakLevel(has_statement_snapshots=True, statement=self._snapshot, _buffer=self._buffer)
         self.isolation, self._level = _READ_COMMITTED, level
@@ -152,7 +152,7 @@ class TxnReads(TxnWrites, eq=False):
         """Discard the writes after a savepoint, and all later savepoints.  Below SERIALIZABLE, also the checks after it."""
         super().rollback_to(savepoint)
         self._level.rollback_to(savepoint)
-        if self._undo_to is not None:
+        if self._flushed.undo is not None:
             self._known.clear()
 
     # ---- Reading ----
@@ -199,15 +199,17 @@ class TxnReads(TxnWrites, eq=False):
 
         The stage calls `confirm_intents` before it passes on rows, their end, or an error.
         """
-        await self._undo_flushed()
+        await self._flushed.apply_undo()
         return await self.read_timestamp()
 
     async def get(
         self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: BufferPosition | None = None, *, is_recorded: bool = True
     ) -> list[bytes | None]:
         """Read values by key.  mark: see only the writes up to it.  is_recorded: the reads join those of the snapshot."""
-        if self._flushed is not None or self._past is not None:
-            await (self._undo_flushed() if self._past is None else self.read_timestamp())
+        if self._past is not None:
+            await self.read_timestamp()
+        elif self._flushed.undo is not None:
+            await self._flushed.apply_undo()
         expected, self._expected = self._expected, None
         if self._first_rows and not self._first_rows.keys().isdisjoint(keys):
             self._record_first_rows()
@@ -222,7 +224,7 @@ class TxnReads(TxnWrites, eq=False):
             values = [found[key] for key in keys]
             if may_have_references(values):
                 values = await self._expanded(keys, values, wanted)
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             await self._flushed.confirm_intents()
         return values
 
@@ -243,7 +245,7 @@ class TxnReads(TxnWrites, eq=False):
         """Read those keys that need no range, because they are buffered or known."""
         written = self._buffered_values(keys, mark) if self._buffer.by_key else {}
         # Known rows include the newest flushed writes, which a reader at a mark may not see.
-        if self._known.rows.keys().isdisjoint(keys) or (mark is not None and self._flushed is not None):
+        if self._known.rows.keys().isdisjoint(keys) or (mark is not None and self._flushed.has_begun):
             return written
         known = self._known.in_snapshot([key for key in keys if key not in written] if written else keys, self._snapshot)
         if is_recorded:
@@ -287,7 +289,7 @@ class TxnReads(TxnWrites, eq=False):
             self._first_rows.update(zip(keys, values))
         elif is_recorded:
             snapshot.reads.note_keys(keys)
-            if mark is None or self._flushed is None:
+            if mark is None or not self._flushed.has_begun:
                 self._known.add(keys, values, snapshot.tag, ts)
         return values
 
@@ -336,7 +338,7 @@ class TxnReads(TxnWrites, eq=False):
         if snapshot.ts is None and reads.ts is not None:
             self._set_read_ts(snapshot, reads.ts)
         for ahead in reads.ahead:
-            if snapshot.ts == reads.ts and self._flushed is None:
+            if snapshot.ts == reads.ts and not self._flushed.has_begun:
                 self._known.add_prefetched(ahead, snapshot)
         return reads.ts
 
@@ -347,7 +349,7 @@ class TxnReads(TxnWrites, eq=False):
             return None
         if not self.latch_until:
             return None
-        may_begin = self.latched is None and self._services.shortcuts.latched_reads and self._flushed is None
+        may_begin = self.latched is None and self._services.shortcuts.latched_reads and not self._flushed.has_begun
         if may_begin and self._sender.now() < self.latch_until and (known_ts := self._sender.oracle.latest):
             self.latched = LatchedSnapshot(known_ts)
         return self.latched
@@ -373,12 +375,12 @@ class TxnReads(TxnWrites, eq=False):
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
-        if self._flushed is not None and self._level.validates_reads:
+        if self._flushed.has_begun and self._level.validates_reads:
             # A row may be one of its own, which a rollback to a savepoint removes.
             return [value is not None for value in await self.get(keys, NO_LARGE_VALUES)]
         with self.checked():
-            if self._flushed is not None:
-                await self._undo_flushed()
+            if self._flushed.undo is not None:
+                await self._flushed.apply_undo()
             reads, own = self._snapshot.reads, self._buffer.by_key
             asked = [key for key in keys if key not in own and key not in reads.present]
             found = {key: value is not None for key, value in zip(asked, await self.get(asked, NO_LARGE_VALUES, is_recorded=False))}
@@ -388,13 +390,13 @@ class TxnReads(TxnWrites, eq=False):
 
     def expect_lookups(self, lookups: ExpectedLookups) -> None:
         """Let the leaseholder of the next read add the rows that its rows lead to."""
-        if self._expected is None and self._flushed is None and self._past is None and self._services.shortcuts.lookup_prefetch:
+        if self._expected is None and not self._flushed.has_begun and self._past is None and self._services.shortcuts.lookup_prefetch:
             self._expected = lookups
 
     def has_created(self, key: bytes) -> bool:
         """Tell whether the buffer has a row at a key that is known to have none below it."""
         write = self._buffer.by_key.get(key)
-        if write is None or write.value is None or self._flushed is not None:
+        if write is None or write.value is None or self._flushed.has_begun:
             return False
         if write.must_be_absent:
             return True
@@ -440,7 +442,7 @@ class TxnReads(TxnWrites, eq=False):
 
     async def scan_many(self, scans: Sequence[ScanAsked], mark: BufferPosition | None = None) -> list[list[tuple[bytes, bytes]]]:
         """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
-        if self._flushed is not None or self._past is not None:
+        if self._flushed.has_begun or self._past is not None:
             await self.begin_read([scan[0] for scan in scans])
         snapshot, expected, self._expected = self._snapshot, self._expected, None
         found, cursors = [], []
@@ -453,7 +455,7 @@ class TxnReads(TxnWrites, eq=False):
             return found
         if await self._run_scans(cursors, snapshot, None if mark is None else mark.sequence, expected) != snapshot.ts:
             return await self.scan_many(scans, mark)  # another read has set or moved the timestamp during a wait
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             await self._flushed.confirm_intents()
         self._record_scans(cursors, snapshot, expected)
         for cursor in cursors:

@@ -87,24 +87,23 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""
-        flushed = self._flushed
         return TransactionState(
             attempt=self.attempt,
             read_timestamp=self._level.oldest_read(self._snapshot),
-            writes=len(self._buffer.by_key) + (0 if flushed is None else flushed.writes),
-            bytes=self._buffer.size_bytes + (0 if flushed is None else flushed.bytes),
+            writes=len(self._buffer.by_key) + self._flushed.writes,
+            bytes=self._buffer.size_bytes + self._flushed.bytes,
             is_committing=self._is_committing,
         )
 
     @property
     def _has_sent(self) -> bool:
         """Whether a range may have got a write or a commit of this attempt, or may still get a late copy."""
-        return self._is_committing or self._blocked > 0 or self._flushed is not None
+        return self._is_committing or self._blocked > 0 or self._flushed.has_begun
 
     def pass_locks(self, successor: object) -> bool:
         """Exchange ids with another attempt, which so gets the locks, unless one of them has sent writes (rule 40)."""
         locks, self._start_ts = self._locks, self.start_ts
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             self.give_up()
         elif locks is not None:
             if isinstance(successor, KvTransaction) and not (self._has_sent or successor._has_sent):
@@ -160,7 +159,7 @@ class KvTransaction(TxnLockedReads, eq=False):
             await self._services.cleaner.wait_for_large(write.key for write in self._buffer.writes())
 
     async def _flush(self, timeout_s: float | None = None) -> None:
-        await self._undo_flushed()
+        await self._flushed.apply_undo()
         if not self._buffer.by_key:
             return
         level = self._level
@@ -171,10 +170,8 @@ class KvTransaction(TxnLockedReads, eq=False):
             await level.before_flush(self._sender, self.attempt, ts)
             marks = sorted([*self._marks, *[mark.sequence for mark in self._buffer.marks]])
             layers = self._buffer.layers(marks)
-            if self._flushed is None:
-                self._flushed = await self._new_flushed_writes(next(iter(layers[0].writes)), snapshot)
-                self._own_locks().confirm_intents = self._flushed.confirm_intents
-            await self._flushed.flush(layers, marks, ts, partial(self.lock_writes, timeout_s), is_checked=level.checks_writes)
+            flushed = self._flushed if self._flushed.has_begun else await self._begin_flushing(next(iter(layers[0].writes)), snapshot)
+            await flushed.flush(layers, marks, ts, partial(self.lock_writes, timeout_s), is_checked=level.checks_writes)
         except KvError as error:
             raise self.port_error(error) from error
         level.after_flush()
@@ -183,14 +180,17 @@ class KvTransaction(TxnLockedReads, eq=False):
         self._buffer.clear()
         self._free_memory()
 
-    async def _new_flushed_writes(self, anchor: bytes, snapshot: ReadSnapshot) -> FlushedWrites:
+    async def _begin_flushing(self, anchor: bytes, snapshot: ReadSnapshot) -> FlushedWrites:
+        """Fix the anchor and first_ts, before the first flush or block.  Raises KvError."""
         sender = self._sender
         first_ts = await sender.fresh() if sender.now() - snapshot.taken_at_s > READ_AGE_MAX_S else snapshot.ts
         assert first_ts is not None
         meta = TxnMeta(self.attempt, anchor, first_ts, self.start_ts or first_ts)
         shared = self._services
         limits = shared.limits if self.has_size_limit else replace(shared.limits, transaction_bytes_max=2**63)
-        return FlushedWrites(sender.router, sender.oracle, shared.counters, shared.cleaner, shared.heartbeats, limits, meta)
+        self._flushed = FlushedWrites(sender.router, sender.oracle, shared.counters, shared.cleaner, shared.heartbeats, limits, meta)
+        self._own_locks().confirm_intents = self._flushed.confirm_intents
+        return self._flushed
 
     # ---- Blocks ----
 
@@ -202,19 +202,17 @@ class KvTransaction(TxnLockedReads, eq=False):
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot write")
-        await self._undo_flushed()
+        await self._flushed.apply_undo()
         snapshot = self._level.plain_snapshot(self._snapshot)
         ts = snapshot.ts or await self._take_timestamp(snapshot)
-        if self._flushed is None:
-            self._flushed = await self._new_flushed_writes(first_key, snapshot)
-            self._own_locks().confirm_intents = self._flushed.confirm_intents
-        await self._flushed.register_span(span := Span(first_key, key_after(last_key)))
+        flushed = self._flushed if self._flushed.has_begun else await self._begin_flushing(first_key, snapshot)
+        await flushed.register_span(span := Span(first_key, key_after(last_key)))
         self._known.clear()
         mark = max([self._latest_savepoint, *[mark.sequence for mark in self._buffer.marks]])
         prepare = partial(self._before_block, snapshot, ts)
         # A newer version of a row that was read would fail the commit, after all the other blocks.
         is_checked = self._level.checks_writes or snapshot.reads.covers(span)
-        return BlockPlace(self._flushed, ts, self._buffer.savepoint(), mark, is_checked, prepare)
+        return BlockPlace(flushed, ts, self._buffer.savepoint(), mark, is_checked, prepare)
 
     async def _before_block(self, snapshot: ReadSnapshot, ts: Timestamp, keys: Sequence[bytes]) -> set[bytes]:
         """Do for the keys of a block what a flush does for its own (rules 37 and 38).  Return those with buffered writes."""
@@ -244,7 +242,7 @@ class KvTransaction(TxnLockedReads, eq=False):
             self._sample.note_commit(self._buffer.by_key)
         if self.channel_commands is not None and (notifications := self.channel_commands.take_notifications()):
             return await self._commit_notifying(notifications, deadline, may_wait)
-        if not self._buffer.by_key and self._flushed is None:
+        if not self._buffer.by_key and not self._flushed.has_begun:
             if self._locks is not None:
                 self._locks.end()
                 await self._locks.wait_released()
@@ -261,9 +259,9 @@ class KvTransaction(TxnLockedReads, eq=False):
             await self.wait_for_large()
         if self._buffer.size_bytes >= self._services.limits.yielding_flush_bytes and may_wait and self._should_commit_in_parts():
             await self._before_commit(self._flush())
-        if (self._flushed is not None or len(self._buffer.by_key) > SPACED_WRITES_MAX) and self._services.has_publications():
+        if (self._flushed.has_begun or len(self._buffer.by_key) > SPACED_WRITES_MAX) and self._services.has_publications():
             await self._before_commit(self._take_room())
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             # The last flush may wait for other transactions, so it must not delay a cancellation as the commit does.
             self._is_committing = True
             await self._before_commit(self._flush())
@@ -276,13 +274,13 @@ class KvTransaction(TxnLockedReads, eq=False):
                 if not may_wait:
                     raise
             except BaseException as error:
-                self._is_disturbed = isinstance(error, CommitDisturbedError) and self._flushed is None
+                self._is_disturbed = isinstance(error, CommitDisturbedError) and not self._flushed.has_begun
                 self._fail_commit(error)
                 raise
             await self._before_commit(self.lock_writes())
         if self._locks is not None:
             await self._locks.wait_released()
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             await self._flushed.wait_merged()
         return ts
 
@@ -294,7 +292,7 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def _commit_notifying(self, notifications: list[Notification], deadline: Timestamp | None, may_wait: bool) -> Timestamp:
         while True:
-            limit_ms = COMMIT_MS if self._was_late or self._flushed is not None else FIRST_TRY_MS
+            limit_ms = COMMIT_MS if self._was_late or self._flushed.has_begun else FIRST_TRY_MS
             await self._raise_commit_ts()
             before_row = self._buffer.savepoint()
             try:
@@ -341,7 +339,7 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def _move_unless_changed(self, ts: Timestamp) -> None:
         """Move reads of single keys to a timestamp, unless a key has changed that the transaction does not write.  Raises KvError."""
-        others, flushed_spans = self._snapshot.conditions(self._buffer.by_key), () if self._flushed is None else self._flushed.spans
+        others, flushed_spans = self._snapshot.conditions(self._buffer.by_key), self._flushed.spans
         written = others.of_keys(
             [key for key in others.keys if key in self._buffer.by_key or any(span.contains(key) for span in flushed_spans)]
         )
@@ -368,8 +366,7 @@ class KvTransaction(TxnLockedReads, eq=False):
         self._is_committing = True
         if self._locks is not None:
             self._locks.end()
-        if self._flushed is not None:
-            self._flushed.abort_later()
+        self._flushed.abort_later()
         if isinstance(error, PortError):
             self._services.counters.note_end(error)
 
@@ -387,7 +384,7 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def release_locks(self) -> None:
         """Release all locks; see `dsdb.sql.ports.transactions.Transaction.release_locks`."""
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             self.give_up()
         elif self._locks is not None:
             self._locks.end()
@@ -395,7 +392,7 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     def repeat_commit(self, savepoint: int) -> None:
         """Go on as a new attempt, with the reads and writes up to a savepoint."""
-        assert self._flushed is None, "its intents belong to the old attempt"
+        assert not self._flushed.has_begun, "its intents belong to the old attempt"
         self.rollback_to(savepoint)
         self._is_disturbed = self._is_committing = False
         self._take_new_attempt()
@@ -411,12 +408,12 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def _commit_writes(self, deadline: Timestamp | None) -> Timestamp:
         """Take the routes that fit, the cheapest first.  After WriteBlockedError the transaction keeps its locks for another commit."""
-        self._is_committing, sender, level = True, self._sender, self._level
-        reads, read_ts = level.commit_reads(self._snapshot, self._buffer.by_key, sender, self._flushed is not None)
+        self._is_committing, sender, level, flushed = True, self._sender, self._level, self._flushed
+        reads, read_ts = level.commit_reads(self._snapshot, self._buffer.by_key, sender, flushed.has_begun)
         plan = self._plan(deadline, reads, read_ts)
-        if self._flushed is not None:
-            plan = replace(await self._at_one_timestamp(plan), sender=sender.for_commit(self._flushed.sender_type))
-            return await self._commit_staged(FlushedRoute(plan, flushed=self._flushed))
+        if flushed.has_begun:
+            plan = replace(await self._at_one_timestamp(plan), sender=sender.for_commit(flushed.sender_type))
+            return await self._commit_staged(FlushedRoute(plan, flushed=flushed))
         in_range = RangeRoute.of(plan, sender.router.cache.lookup(plan.keys[0])) if level.has_one_timestamp else None
         if in_range is None or not in_range.carries_all():
             if (at_node := NodeRoute.of(plan, self._buffer.size_bytes)) and (ts := await self._commit_by(at_node)):

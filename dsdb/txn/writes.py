@@ -23,7 +23,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.buffer import WriteBuffer
 from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.flushing import FlushedWrites
+from dsdb.txn.flushing import NOTHING_FLUSHED, Flushed
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
@@ -76,7 +76,7 @@ class TxnWrites(msgspec.Struct, eq=False):
     guard: CommitGuard | None = None
     """May refuse each try of the commit."""
     _buffer: WriteBuffer = msgspec.field(default_factory=WriteBuffer)
-    _flushed: FlushedWrites | None = None
+    _flushed: Flushed = NOTHING_FLUSHED
     """Intents written before the commit, if any."""
     _holding: Holding | None = None
     """Memory of the buffer, once that is large."""
@@ -86,12 +86,6 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Those of them that queries have taken."""
     _marks: list[int] = []
     """Sequences of open savepoints, ascending.  Flushed intents keep the writes that a rollback to them needs."""
-    _undo_to: int | None = None
-    """Savepoint to which flushed writes were rolled back, while their intents still have to be overwritten."""
-    _undo_sequence: int = 0
-    """Sequence of the intents that overwrite them.  It is taken at the rollback, so that all later writes have a higher one."""
-    _is_undo_lossy: bool = False
-    """The savepoint `_undo_to` was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
     channel_commands: ChannelCommands | None = None
     """LISTEN, UNLISTEN and NOTIFY, from the first one on."""
     _undos: list[tuple[int, Callable[[], None]]] | None = None
@@ -165,9 +159,7 @@ class TxnWrites(msgspec.Struct, eq=False):
             self.channel_commands.rollback_to(savepoint)
         while self._undos and self._undos[-1][0] > savepoint:
             self._undos.pop()[1]()
-        if self._flushed is not None and self._flushed.may_exceed(savepoint) and (self._undo_to is None or savepoint < self._undo_to):
-            self._undo_to, self._is_undo_lossy = savepoint, savepoint not in self._marks
-            self._undo_sequence = self._buffer.savepoint()
+        self._flushed.note_rollback(savepoint, self._marks, self._buffer)
 
     def on_rollback(self, undo: Callable[[], None]) -> None:
         """Call a function at a rollback to one of the savepoints so far."""
@@ -199,7 +191,7 @@ class TxnWrites(msgspec.Struct, eq=False):
         self._free_memory()
         if self._locks is not None:
             self._locks.end()
-        if self._flushed is not None:
+        if self._flushed.has_begun:
             self._own_locks().note_release(self._flushed.abort_later())
 
     # ---- Flushed writes ----
@@ -227,25 +219,8 @@ class TxnWrites(msgspec.Struct, eq=False):
     @property
     def has_flushed(self) -> bool:
         """The transaction has written intents, so it must be committed or rolled back."""
-        return self._flushed is not None
+        return self._flushed.has_begun
 
     async def confirm_intents(self) -> None:
         """Raise TransactionRetryError if the reads so far may have missed flushed writes (rule 68).  Raises other PortErrors too."""
-        if self._flushed is not None:
-            await self._flushed.confirm_intents()
-
-    async def _undo_flushed(self) -> None:
-        """Overwrite flushed writes that were rolled back.  Raises PortError."""
-        if self._undo_to is None or self._flushed is None:
-            return
-        async with self._flushed.read_lock:
-            if (to := self._undo_to) is None:
-                return  # another read has done it
-            if self._is_undo_lossy:
-                # The writes before this savepoint are lost, so the transaction must not continue.
-                self._flushed.is_lost = True
-            try:
-                await self._flushed.roll_back(to, self._undo_sequence)
-            except KvError as error:
-                raise self.port_error(error) from error
-            self._undo_to = None
+        await self._flushed.confirm_intents()
