@@ -21,8 +21,8 @@ from dsdb.txn.range_reads import LocalRanges, PrefetchTrials
 from dsdb.txn.sampling import TxnSampler
 from dsdb.txn.sender import BUDGET_S, RETRY_BUDGET_MIN_S, Sender
 from dsdb.txn.speculation.attempt import SpeculationReplicas, SpeculativeTransaction
+from dsdb.txn.state import TxnServices
 from dsdb.txn.transaction import KvTransaction
-from dsdb.txn.writes import TxnServices
 
 
 def attempt_ids(node_id: NodeId, started_ms: int) -> Iterator[AttemptId]:
@@ -103,7 +103,7 @@ class TransactionFactory:
             return None
         if unused.guard is not None:
             return None  # the leaseholder chooses the timestamp of a speculative commit
-        fields = self._services, unused._sender, unused.attempt, None, unused._start_ts, unused._sample
+        fields = self._services, unused.sender, unused.attempt, None, unused.earlier_start_ts, unused.sample
         return SpeculativeTransaction(*fields, is_speculative=True, replicas=replicas, record=record, is_bound=is_bound)
 
     async def fresh_timestamp(self) -> Timestamp:

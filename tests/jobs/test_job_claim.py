@@ -9,7 +9,7 @@ from dsdb.sql.errors import CannotConnectNowError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.txn.writes import TxnWrites
+from dsdb.txn.state import TxnState
 from tests.jobs.one_node import on_one_node, run
 from tests.node.hosts import Host
 from tests.sim.mutants.planting import nothing
@@ -62,7 +62,7 @@ async def run_in(claim: JobClaim[Row], text: str) -> None:
 def test_only_the_latest_run_commits(write: str, monkeypatch: pytest.MonkeyPatch) -> None:
     # The former run has passed this point before it was paused.
     monkeypatch.setattr(Claim, "confirm", nothing)
-    monkeypatch.setattr(TxnWrites, "is_full", property(lambda txn: write == "flushed" and len(txn._buffer) >= 12))
+    monkeypatch.setattr(TxnState, "is_full", property(lambda txn: write == "flushed" and len(txn.buffer) >= 12))
 
     async def test(host: Host) -> None:
         await run(host, TABLE)

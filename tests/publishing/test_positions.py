@@ -9,7 +9,7 @@ from dsdb.publishing.positions import positions_below
 from dsdb.sql.catalog.jobs.replication_slots import REACH
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.storage.timestamp import COUNTER_BITS, SPACING, from_milliseconds
-from dsdb.txn.transaction import ROOM_PER_WRITE, SPACED_WRITES_MAX
+from dsdb.txn.commit.steps import ROOM_PER_WRITE, SPACED_WRITES_MAX
 from tests.node.hosts import Hosts, simulate
 from tests.publishing.consumer import Consumer, connect
 from tests.publishing.resuming_consumer import ResumingConsumer

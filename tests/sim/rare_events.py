@@ -49,7 +49,7 @@ from dsdb.txn.commit import staged
 from dsdb.txn.commit.committer import Committer
 from dsdb.txn.commit.staged import StagedRoute
 from dsdb.txn.flushing import FlushedWrites
-from dsdb.txn.writes import TxnWrites
+from dsdb.txn.state import TxnState
 from tests.checkers.history import Violation
 from tests.sim.simulated_time import event_heap
 
@@ -183,7 +183,7 @@ class Hooks:
         if staged_keys is not None:
             self.wrap(staged, "STAGED_KEYS_MAX", lambda _: staged_keys)
         if flush_keys is not None:
-            self.wrap(TxnWrites, "is_full", lambda _: property(lambda txn: len(txn._buffer) >= flush_keys))
+            self.wrap(TxnState, "is_full", lambda _: property(lambda txn: len(txn.buffer) >= flush_keys))
         interval_s = min(0.15, closed_lag_s * 3)
         limits: dict[str, Any] = {"closed_lag_s": closed_lag_s, "closed_interval_s": interval_s, **(FOLDING if folds else {"folds": False})}
         self.wrap(parts, "StoreConfig", lambda original: partial(original, skipped_min=2, **limits))

@@ -22,7 +22,7 @@ async def change(cluster: Cluster, keys: Iterable[bytes], value: bytes | None = 
 
 async def lose_locks(txn: KvTransaction) -> None:
     """Release the locks behind the transaction's back, as a failed node does."""
-    txn._own_locks().end()
+    txn.own_locks().end()
 
 
 @contextlib.asynccontextmanager

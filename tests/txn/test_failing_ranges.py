@@ -26,11 +26,13 @@ from dsdb.store.concurrency.wait_graph import Blockers
 from dsdb.store.requests import change_reads
 from dsdb.txn import KvTransaction, flushing
 from dsdb.txn.cleanup.after_commit import resolve_spans
+from dsdb.txn.commit.steps import take_room
 from dsdb.txn.isolation import validation
 from dsdb.txn.isolation.read_set import NO_LOW, SPANS_MAX, ReadSet
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.deadlocks import WaitsRequest
 from dsdb.txn.read_spans import spans_of_keys
+from dsdb.txn.reads import expanded
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.small_clusters import cluster as start_nodes
 from tests.node.small_clusters import on_one_node
@@ -72,7 +74,7 @@ def test_steps_fail_while_their_node_is_cut_off_and_nothing_stays_behind() -> No
                 flushed.confirm_intents,
                 partial(loader.block_writer(LAYOUT).begin, ROWS[40], ROWS[41]),
                 partial(changed_keys, reader, SPAN, ts - 1, ts),
-                large._take_room,
+                lambda: take_room(large),
             ):
                 nursery.start_soon(fails, step)
         for txn in txns:
@@ -152,14 +154,14 @@ def test_a_large_value_that_is_gone_or_unreadable_is_an_error() -> None:
         await host.parts.store.serve(CollectGarbageRequest(TABLES, await host.parts.oracle.fresh()))
         # A statement may fetch the large values of a row long after it has read the row.
         with pytest.raises(TransactionRetryError, match="has removed a large value"):
-            await txn._expanded([key], [stored], None)
+            await expanded(txn, [key], [stored], None)
         with pytest.raises(RangeUnavailableError, match="longer than old versions are kept"):
             await txn.get([key + b"\x00"])
         replica = host.parts.store._replicas[TABLES]
         replica.damage = "a file is damaged"
         replica.end_lease()
         with pytest.raises(DataCorruptedError, match="a file is damaged"):
-            await txn._expanded([key], [stored], None)
+            await expanded(txn, [key], [stored], None)
 
     simulate(body)
 

@@ -181,7 +181,7 @@ def test_a_query_reads_blocks_as_they_were_while_its_writes_in_with_are_flushed(
     with dsdb.connect(autocommit=True) as connection:
         connection.execute("CREATE TABLE t (id INT PRIMARY KEY, v INT NOT NULL)")
         connection.execute("INSERT INTO t SELECT n, 1 FROM generate_series(1, 5000) AS numbers(n)")
-        monkeypatch.setattr(KvTransaction, "is_full", property(lambda txn: len(txn._buffer) > 20))
+        monkeypatch.setattr(KvTransaction, "is_full", property(lambda txn: len(txn.buffer) > 20))
         connection.execute(f"SET executor = {executor}")
         connection.execute("BEGIN")
         connection.execute("UPDATE t SET v = 2 WHERE id <= 100")

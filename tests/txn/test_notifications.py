@@ -149,12 +149,12 @@ def test_a_late_commit_that_has_waited_for_a_lock_keeps_it(monkeypatch: pytest.M
 
 
 def test_a_schema_change_that_commits_again_after_a_lease_move_is_heard(monkeypatch: pytest.MonkeyPatch) -> None:
-    commit_writes = transaction.KvTransaction._commit_writes
+    commit_writes = transaction.commit_writes
 
     async def disturbed(txn, deadline):
         if txn.channel_commands is None:
             return await commit_writes(txn, deadline)
-        monkeypatch.setattr(transaction.KvTransaction, "_commit_writes", commit_writes)
+        monkeypatch.setattr(transaction, "commit_writes", commit_writes)
         await trio.sleep(sending.FIRST_TRY_MS / 1000 + delivery.POLL_S + 0.2)
         raise CommitDisturbedError("the lease has moved")
 
@@ -163,7 +163,7 @@ def test_a_schema_change_that_commits_again_after_a_lease_move_is_heard(monkeypa
         ann, listener = await connect(hosts, host), await connect(hosts, host)
         await run(listener, "LISTEN a")
         await run(ann, "BEGIN", "CREATE TABLE t ()", "NOTIFY a")
-        monkeypatch.setattr(transaction.KvTransaction, "_commit_writes", disturbed)
+        monkeypatch.setattr(transaction, "commit_writes", disturbed)
         assert not await run(ann, "COMMIT")
         assert await heard(listener, 2) == ["A a"]
 

@@ -46,7 +46,7 @@ set_clock, count, now, charge = _compiled.set_clock, _compiled.count, _compiled.
 
 
 def bytecodes() -> Counter[str]:
-    """Return the bytecodes so far by function, named like `txn/reads.py TxnReads.get`."""
+    """Return the bytecodes so far by function, named like `txn/transaction.py KvTransaction.get`."""
     found = Counter[str]()
     for code, number in _compiled.bytecodes():
         path = code.co_filename

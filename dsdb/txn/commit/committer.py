@@ -13,7 +13,7 @@ Invariants:
 - The client hears that nothing was written only when no request of the attempt can commit it any more (rules 10, 17 and 51).
 - From the first request on, a cancellation waits: a commit that may have taken effect is never reported as cancelled.
 
-Not here: the choice of a route, and what follows an abort (`dsdb.txn.transaction`).
+Not here: the choice of a route, and what follows an abort (`steps`).
 """
 
 import enum
@@ -38,7 +38,7 @@ from dsdb.txn.isolation.validation import refresh
 from dsdb.txn.locking.row_locks import TxnLocks
 from dsdb.txn.port_errors import error_without_effect, lost_error, port_error, unknown_outcome
 from dsdb.txn.sender import Sender, first_replies
-from dsdb.txn.writes import TxnServices
+from dsdb.txn.state import TxnServices
 
 
 class CommitState(enum.Enum):

@@ -28,12 +28,14 @@ from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.buffer import BufferPosition, WriteBuffer
 from dsdb.txn.commit.delegated import FollowerLogs, NodeRoute
+from dsdb.txn.commit.steps import SPACED_WRITES_MAX, commit_by, commit_plan
 from dsdb.txn.isolation.levels import SERIALIZABLE
 from dsdb.txn.isolation.read_set import NO_LOW, ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.range_reads import Cursor, ScanAsked
+from dsdb.txn.reads import buffered_values, expand_rows, expanded
 from dsdb.txn.speculation.sources import LocalReplicas
-from dsdb.txn.transaction import SPACED_WRITES_MAX, KvTransaction
+from dsdb.txn.transaction import KvTransaction
 
 READ_BYTES_MAX = 1024 * 1024
 """Of all values that it reads.  The leaseholder reads and hashes them in one step."""
@@ -72,7 +74,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
     def _fail(self) -> NoReturn:
         if not self._has_failed:
             self._has_failed = True
-            self._services.counters.optimistic_attempts_failed += self._reads > 0
+            self.services.counters.optimistic_attempts_failed += self._reads > 0
             self.record.note(SpeculationOutcome.FAILED if self._reads else SpeculationOutcome.RESTARTED)
         raise SpeculationError
 
@@ -92,11 +94,11 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
     def _speculative_get(
         self, keys: Sequence[bytes], mark: BufferPosition | None = None, *, only_existence: bool = False
     ) -> list[bytes | None]:
-        unchecked, found = self._unchecked, self._buffered_values(keys, mark) if self._buffer.by_key else {}
+        unchecked, found = self._unchecked, buffered_values(self, keys, mark) if self.buffer.by_key else {}
         for key in unchecked.values.keys() & keys:
             found.setdefault(key, unchecked.values[key])
         if asked := [key for key in keys if key not in found] if found else keys:
-            if (new := self._services.recent_writes.newest(asked, self.replicas)) is None:
+            if (new := self.services.recent_writes.newest(asked, self.replicas)) is None:
                 self._fail()
             for key, value in new.items():
                 if only_existence and value is not None:
@@ -105,8 +107,8 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
                     unchecked.values[key] = value
             found |= new
             self._bytes_left -= sum(map(len, filter(None, new.values())))
-            if self._sample is not None:
-                self._sample.note_read(asked)
+            if self.sample is not None:
+                self.sample.note_read(asked)
         return [found[key] for key in keys]
 
     async def get(
@@ -116,7 +118,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
         if not self._will_speculate(keys):
             return await super().get(keys, wanted, mark, is_recorded=is_recorded)
         values = self._speculative_get(keys, mark)
-        return await self._expanded(keys, values, wanted) if may_have_references(values) else values
+        return await expanded(self, keys, values, wanted) if may_have_references(values) else values
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows."""
@@ -138,12 +140,12 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
             self.stop_speculating()  # it expects to meet locks
         if not self._will_speculate(keys):
             return await super().get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength, wanted=wanted)
-        locks, is_constraint = self._unchecked.locks, not self._level.has_one_timestamp and self._snapshot is not self._level.statement
+        locks, is_constraint = self._unchecked.locks, not self.level.has_one_timestamp and self.snapshot is not self.level.statement
         for key in keys:
             locks[key] = max(strength, locks.get(key, strength))
         values = self._speculative_get(keys, only_existence=is_constraint and strength is LockStrength.KEY_SHARE)
         if may_have_references(values):
-            values = await self._expanded(keys, values, wanted)
+            values = await expanded(self, keys, values, wanted)
         return list(zip(repeat(True), values))
 
     async def scan_many(self, scans: Sequence[ScanAsked], mark: BufferPosition | None = None) -> list[list[tuple[bytes, bytes]]]:
@@ -152,9 +154,9 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
             return await super().scan_many(scans, mark)
         found = []
         for scan in scans:
-            found.append(self._speculative_scan(cursor := Cursor(self._buffer.overlay(scan[:1], mark), *scan)))
+            found.append(self._speculative_scan(cursor := Cursor(self.buffer.overlay(scan[:1], mark), *scan)))
             if may_have_references(map(itemgetter(1), cursor.rows)):
-                await self._expand_rows(cursor)
+                await expand_rows(self, cursor)
         return found
 
     def _speculative_scan(self, cursor: Cursor) -> list[tuple[bytes, bytes]]:
@@ -168,8 +170,8 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
         self._unchecked.scans.append(scan_digest(cursor.covered(), sorted(zip(reply.keys, reply.values)), cursor.only_keys))
         self._items_left -= len(reply.keys)
         self._bytes_left -= sum(map(len, reply.values))
-        if self._sample is not None:
-            self._sample.note_read(reply.keys or cursor.span[:1])
+        if self.sample is not None:
+            self.sample.note_read(reply.keys or cursor.span[:1])
         return cursor.rows
 
     def rely_on_locks(self, keys: Iterable[bytes], strength: LockStrength) -> None:
@@ -179,9 +181,10 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
 
     # ---- What needs an ordinary attempt ----
 
-    async def _take_timestamp(self, snapshot: ReadSnapshot) -> Timestamp:
+    async def take_timestamp(self, snapshot: ReadSnapshot) -> Timestamp:
+        """Give a snapshot its first timestamp."""
         self.stop_speculating()
-        return await super()._take_timestamp(snapshot)
+        return await super().take_timestamp(snapshot)
 
     async def advance(self) -> None:
         """Move the reads to a fresh timestamp."""
@@ -202,7 +205,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
 
     async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         """Commit as the base class does.  While it speculates, it raises SpeculationError in place of a conflict or a wait for a lock."""
-        if not self.is_bound and not (self._buffer.by_key and self.replicas.watcher(next(iter(self._buffer.by_key)))):
+        if not self.is_bound and not (self.buffer.by_key and self.replicas.watcher(next(iter(self.buffer.by_key)))):
             self.stop_speculating()
         if not self.is_speculative:
             return await super().commit(deadline=deadline, may_wait=may_wait)
@@ -220,21 +223,21 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
         """Become a serializable attempt that has read nothing yet."""
         if self._has_failed or self._bytes_left < 0:
             self._fail()
-        self.is_speculative, self._level, self._expected = False, SERIALIZABLE, None
+        self.is_speculative, self.level, self._expected = False, SERIALIZABLE, None
 
     async def _commit_delegated(self, deadline: Timestamp | None) -> Timestamp | None:
         """Commit with one request.  Return None, without an effect, if that is not possible."""
-        writes = self._buffer.by_key
-        if not writes or self.channel_commands is not None or (len(writes) > SPACED_WRITES_MAX and self._services.has_publications()):
+        writes = self.buffer.by_key
+        if not writes or self.channel_commands is not None or (len(writes) > SPACED_WRITES_MAX and self.services.has_publications()):
             return None
-        sender, plan, began = self._sender, self._plan(deadline, self._unchecked, None), self._sender.now()
-        if (route := NodeRoute.of(plan, self._buffer.size_bytes, self.replicas)) is None:
+        sender, plan, began = self.sender, commit_plan(self, deadline, self._unchecked, None), self.sender.now()
+        if (route := NodeRoute.of(plan, self.buffer.size_bytes, self.replicas)) is None:
             return None
-        self._is_committing = True
+        self.is_committing = True
         try:
-            ts = await self._commit_by(route)
+            ts = await commit_by(self, route)
         except AmbiguousCommitError:
-            self._services.counters.unknown_outcomes += 1
+            self.services.counters.unknown_outcomes += 1
             raise
         finally:
             self.replicas.unwatch(plan.attempt)
@@ -243,23 +246,23 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
                 # With a recent timestamp, the next commit needs no round to the oracle for its first_ts.
                 sender.oracle.observe_fresh(ts)
             self.has_unchecked_reads = False
-            self._services.counters.optimistic_commits += 1
+            self.services.counters.optimistic_commits += 1
             self.record.note(SpeculationOutcome.PAID)
-            if self._sample is not None:
-                self._sample.note_commit(writes)
+            if self.sample is not None:
+                self.sample.note_commit(writes)
         return ts
 
     async def confirm_reads(self) -> None:
         """Lock and read again all that it has read, and go on as a serializable attempt.  Raises SpeculationError, PortError."""
         self._end_speculation()
         # These reads must pass the attempt's own writes.
-        writes, self._buffer, is_right = self._buffer, WriteBuffer(), False
+        writes, self.buffer, is_right = self.buffer, WriteBuffer(), False
         try:
             is_right = await self._are_right(self._unchecked)
         except (RowLockedError, TransactionRetryError):
             pass
         finally:
-            self._buffer = writes
+            self.buffer = writes
         if not is_right:
             await self.rollback()
             self._fail()

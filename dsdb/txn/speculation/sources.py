@@ -16,8 +16,6 @@ from dsdb.storage.timestamp import Timestamp
 
 RECENT_COMMITS, RECENT_KEYS = 64, 512
 """Commits that are kept for speculative reads, and keys of one generation.  A follower lags by some tenths of a second at most."""
-RECENT_BYTES_MAX = 8 * 1024
-"""Larger commits are not kept."""
 
 
 class LocalReplicas(Protocol):

@@ -21,7 +21,7 @@ import trio
 from dsdb.kv.intent_requests import TxnStatus
 from dsdb.sql.errors import SqlError
 from dsdb.txn import flushing
-from dsdb.txn.writes import TxnWrites
+from dsdb.txn.state import TxnState
 from tests.checkers.history import Violation
 from tests.node.hosts import Host
 from tests.sim.features import feature_search
@@ -153,7 +153,7 @@ class DoomedSimulation(Simulation):
         if chance.random() < 0.5:
             write_few_rows_as_blocks(self.hooks, self.model.events, chance)
         flush_keys = chance.choice((1, 4, 16))
-        self.hooks.wrap(TxnWrites, "is_full", lambda _: property(lambda txn: len(txn._buffer) >= flush_keys))
+        self.hooks.wrap(TxnState, "is_full", lambda _: property(lambda txn: len(txn.buffer) >= flush_keys))
         self.hooks.wrap(flushing, "lost_error", self.counting)
         async with trio.open_nursery() as self.nursery:
             for _ in range(node_sim.HOSTS):

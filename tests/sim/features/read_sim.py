@@ -24,7 +24,6 @@ from dsdb.store.leases import read_leases
 from dsdb.store.peer_inbox import Inbox
 from dsdb.store.replica import read_latches
 from dsdb.txn import KvTransaction
-from dsdb.txn.reads import TxnReads
 from dsdb.txn.speculation.attempt import SpeculativeTransaction
 from tests.checkers.history import Violation
 from tests.node.hosts import Host
@@ -72,7 +71,7 @@ class ReadSimulation(Simulation):
             await self.set_up()
             if self.seed % 3 == 0:
                 await self.add_host()  # so one host lacks the replicas of `rare`
-            self.hooks.wrap(TxnReads, "get", self.with_pauses)
+            self.hooks.wrap(KvTransaction, "get", self.with_pauses)
             if self.mix.faults == CALM:
                 self.hooks.wrap(Inbox, "_step", self.with_lag)
             async with trio.open_nursery() as clients:

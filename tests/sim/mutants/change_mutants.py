@@ -97,7 +97,7 @@ def changes_meet_block_intents_last(patch: Patch) -> None:
 
 def changes_pass_by_buffered_writes(patch: Patch) -> None:
     """A row whose key has a buffered write is not left out."""
-    rewrite(patch, KvTransaction._before_block, ("if self._buffer.by_key else", "if False else"))
+    rewrite(patch, KvTransaction._before_block, ("if self.buffer.by_key else", "if False else"))
 
 
 def changes_without_live_rows_are_not_laid(patch: Patch) -> None:

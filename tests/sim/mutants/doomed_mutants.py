@@ -4,8 +4,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from dsdb.txn import flushing
-from dsdb.txn.writes import TxnWrites
+from dsdb.txn import KvTransaction, flushing
 from tests.sim.features import doomed_sim
 from tests.sim.mutants import node_mutants
 
@@ -21,7 +20,7 @@ def intents_are_never_confirmed(patch: pytest.MonkeyPatch) -> None:
 
 def fragments_do_not_confirm_intents(patch: pytest.MonkeyPatch) -> None:
     """The rows of fragments leave an aborted transaction (rule 68)."""
-    patch.setattr(TxnWrites, "confirm_intents", _confirm_nothing)
+    patch.setattr(KvTransaction, "confirm_intents", _confirm_nothing)
 
 
 def confirmations_outlast_the_silence(patch: pytest.MonkeyPatch) -> None:

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.store.evaluation import validation
-from dsdb.txn import KvTransaction
+from dsdb.txn.commit import steps
 from dsdb.txn.isolation.levels import WeakLevel
 from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
@@ -73,8 +73,8 @@ def flushes_do_not_check(patch: pytest.MonkeyPatch) -> None:
 
 def intents_carry_no_checks(patch: pytest.MonkeyPatch) -> None:
     """A parallel commit drops the checks that its gateway has left to the intents (rule 36)."""
-    commit = KvTransaction._commit_staged
-    patch.setattr(KvTransaction, "_commit_staged", lambda self, route: commit(self, replace(route, lows={})))
+    commit = steps._commit_staged
+    patch.setattr(steps, "_commit_staged", lambda txn, route: commit(txn, replace(route, lows={})))
 
 
 def flushes_skip_earlier_statements(patch: pytest.MonkeyPatch) -> None:

@@ -382,7 +382,7 @@ def stirred_ranges_are_not_looked_at(patch: pytest.MonkeyPatch) -> None:
 
 def flushes_at_once(patch: pytest.MonkeyPatch) -> None:
     """Flush every write at once.  This is no fault, but the faults of this section show only then."""
-    patch.setattr(KvTransaction, "is_full", property(lambda txn: len(txn._buffer) > 0))
+    patch.setattr(KvTransaction, "is_full", property(lambda txn: len(txn.buffer) > 0))
 
 
 def flushes_are_not_waited_for(patch: pytest.MonkeyPatch) -> None:

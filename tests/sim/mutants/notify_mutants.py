@@ -6,7 +6,7 @@ import pytest
 
 from dsdb.sql.session.state.listeners import Listener
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
-from dsdb.txn import KvTransaction
+from dsdb.txn import KvTransaction, transaction
 from dsdb.txn.notifications import delivery, rows, sending
 from dsdb.txn.notifications.delivery import NotificationDelivery
 from tests.sim.mutants.node_mutants import Mutant
@@ -16,10 +16,10 @@ from tests.sim.nodes.clients.notify_clients import NOTIFY
 def notifiers_commit_at_their_read_timestamp(patch: pytest.MonkeyPatch) -> None:
     """A transaction may commit below a notifier that was answered before its COMMIT."""
 
-    async def stay(self: KvTransaction) -> None:
+    async def stay(txn: KvTransaction) -> None:
         pass
 
-    patch.setattr(KvTransaction, "_raise_commit_ts", stay)
+    patch.setattr(transaction, "raise_commit_ts", stay)
 
 
 def notification_keys_precede_their_commit(patch: pytest.MonkeyPatch) -> None:

@@ -14,8 +14,8 @@ from dsdb.storage.encoding import references
 from dsdb.storage.encoding.reference_batches import detach_columns
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES
 from dsdb.storage.keys import TABLE_PREFIX
+from dsdb.txn import KvTransaction
 from dsdb.txn.block_writer import BlockWriter
-from dsdb.txn.writes import TxnWrites
 from tests.sim.protocol.protocol_clients import GARBAGE_S, ROW
 from tests.sim.protocol.protocol_node import LAYOUT, Host
 
@@ -35,7 +35,7 @@ class DetachedRows:
         self._simulation, self._events, self._chance = simulation, simulation.events, random.Random(f"large values {simulation.seed}")
         hooks = simulation.hooks
         hooks.wrap(references, "VALUE_BYTES_MIN", lambda _: 1)
-        hooks.wrap(TxnWrites, "write", lambda write: lambda txn, writes, *rest: write(txn, map(self._detached, writes), *rest))
+        hooks.wrap(KvTransaction, "write", lambda write: lambda txn, writes, *rest: write(txn, map(self._detached, writes), *rest))
         hooks.wrap(BlockWriter, "change", self._detaching)
         hooks.wrap(large_values, "remove", self._counting)
 

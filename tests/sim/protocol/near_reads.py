@@ -7,6 +7,7 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import KvTransaction
+from dsdb.txn.reads import expanded
 from tests.sim.protocol.protocol_node import SimNode
 
 Rows = dict[bytes, bytes]
@@ -30,7 +31,7 @@ async def scan_near(txn: KvTransaction, node: SimNode, span: Span) -> Rows:
     rows = dict(overlay.merged(sorted(rows.items())))
     # Buffered rows may refer to large values, which a leaf stage expands too.
     own = [key for key in overlay.keys if key in rows]
-    return rows | dict(zip(own, await txn._expanded(own, [rows[key] for key in own], None)))
+    return rows | dict(zip(own, await expanded(txn, own, [rows[key] for key in own], None)))
 
 
 async def _read(source: ReadIndexSource, txn: KvTransaction, range_id: RangeId, rest: Span, ts: Timestamp, rows: Rows) -> None:

@@ -252,7 +252,7 @@ class Clients:
         numbers = range(letter, LISTS, RANGES)
         start = index_of(letter) + b"\x01"
         span = Span(start, start + b"\xff")
-        router = txn._sender.router
+        router = txn.sender.router
         node = self._hosts[router.node_id - 1].node
         self._scans += 1
         if node is not None and node.router is router and router.node_id == self.lagging:
@@ -437,8 +437,8 @@ class Clients:
             except Exception as error:  # the client raises it again
                 answer = error
             finally:
-                if txn._locks is not None:
-                    asked.queued_s += [end - start for start, end in pairwise(self._holders.pop(txn._locks.attempt, {}).values())]
+                if txn.locks is not None:
+                    asked.queued_s += [end - start for start, end in pairwise(self._holders.pop(txn.locks.attempt, {}).values())]
                 if not attempt and not (answer and isinstance(answer, int)):
                     # Speculative reads count as reads only if the attempt is known to have committed.
                     record.ops[:] = [op for op in record.ops if not isinstance(op, Read | ReadList)]

@@ -63,7 +63,7 @@ class QueueClients(LockClients):
             await self._transact(QUEUE, client, record, self._count_jobs, 0.0, past_ms=chance.choice((0, 0, 100, 4_000)))
 
     async def _count_jobs(self, txn: KvTransaction) -> None:
-        router = txn._sender.router
+        router = txn.sender.router
         node, found = self._hosts[router.node_id - 1].node, list[bytes]()
         for span in SPANS:
             if node is not None and node.router is router and self._chance.random() < 0.5:

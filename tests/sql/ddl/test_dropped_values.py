@@ -6,7 +6,7 @@ import trio
 import dsdb
 from dsdb.sql.ddl.tables.online import dropped_values
 from dsdb.storage.encoding import references
-from dsdb.txn.writes import TxnWrites
+from dsdb.txn import KvTransaction
 
 ROWS = "SELECT * FROM t ORDER BY id"
 
@@ -32,13 +32,13 @@ def connection(node):
 @pytest.fixture
 def written(monkeypatch):
     """Collect the values of tables' rows that transactions put."""
-    values, put = [], TxnWrites.put
+    values, put = [], KvTransaction.put
 
     def noting(txn, key, value):
         values.append(value)
         put(txn, key, value)
 
-    monkeypatch.setattr(TxnWrites, "put", noting)
+    monkeypatch.setattr(KvTransaction, "put", noting)
     return values
 
 

@@ -8,7 +8,7 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.execute.writes import foreign_keys, referring_rows, steps
 from dsdb.sql.execute.writes.writing import Writing
-from dsdb.txn.writes import TxnWrites
+from dsdb.txn.state import TxnState
 
 INDEXED = [f"c{number}" for number in range(30)]
 """So many indexes take several functions."""
@@ -119,7 +119,7 @@ def test_an_insert_finds_a_duplicate_among_the_rows_that_it_has_stored(
     with monkeypatch.context() as patch:
         patch.setattr(steps, "PENDING_BYTES_MAX", 0)
         if is_flushed:
-            patch.setattr(TxnWrites, "is_full", property(lambda txn: bool(txn.buffered_writes)))
+            patch.setattr(TxnState, "is_full", property(lambda txn: bool(txn.buffered_writes)))
         for last, index in (("(1, 9)", "twice_pkey"), ("(9, 1)", "twice_u_key")):
             with pytest.raises(dsdb.IntegrityError, match=index):
                 db.execute(f"INSERT INTO twice VALUES (1, 1), (2, 2), {last}")

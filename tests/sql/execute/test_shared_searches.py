@@ -5,7 +5,7 @@ from unittest import mock
 import pytest
 
 import dsdb
-from dsdb.txn.reads import TxnReads
+from dsdb.txn import KvTransaction
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def test_one_read_serves_all_foreign_keys(database):
     """)
     with pytest.raises(dsdb.IntegrityError):
         database.execute("DELETE FROM p WHERE id = 2")
-    with mock.patch.object(TxnReads, "scan_many", autospec=True, side_effect=TxnReads.scan_many) as reads:
+    with mock.patch.object(KvTransaction, "scan_many", autospec=True, side_effect=KvTransaction.scan_many) as reads:
         database.execute("DELETE FROM p WHERE id = 1")
     assert 3 in [len(call.args[1]) for call in reads.call_args_list]
     assert database.execute("SELECT * FROM c WHERE id = 1").fetchall() == [(3, 1, 2, None)]

@@ -10,7 +10,7 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.ports.transactions import SpanScan
-from dsdb.txn.reads import TxnReads
+from dsdb.txn import KvTransaction
 
 NEXT = "SELECT b.id FROM t b WHERE b.id > a.id ORDER BY b.id LIMIT 1"
 
@@ -50,8 +50,8 @@ def test_close_lookups_share_a_scan(connection: Connection, monkeypatch, shape: 
         limits.extend([scan.limit for scan in scans if isinstance(scan, SpanScan)])
         return await scan_many(self, scans, *rest)
 
-    scan_many, limits, sign = TxnReads.scan_many, list[int](), -1 if "<" in bound else 1
-    monkeypatch.setattr(TxnReads, "scan_many", counted)
+    scan_many, limits, sign = KvTransaction.scan_many, list[int](), -1 if "<" in bound else 1
+    monkeypatch.setattr(KvTransaction, "scan_many", counted)
     outer = [*range(1, 65 * step, step)][:64] + [*range(5000, 0, -step)][:64]
     inner = f"SELECT b.k FROM t b WHERE b.id {bound} a.id ORDER BY b.id {'DESC' * (sign < 0)} LIMIT {limit}"
     with connection.clone() as own:

@@ -15,7 +15,7 @@ from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.table import kept_columns
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.store.state import provisional_blocks
-from dsdb.txn.transaction import KvTransaction
+from dsdb.txn import transaction
 from tests.differential.small_sizes import small_bulk_limits
 from tests.sql.resources.measured_calls import measured
 
@@ -61,7 +61,7 @@ def test_batches_of_lengthened_values_are_limited_in_bytes(client, monkeypatch):
 @pytest.mark.parametrize(("memory", "is_buffered"), [("2MB", False), ("16MB", True)])
 def test_a_buffer_is_flushed_if_its_commit_would_exceed_the_memory(client, monkeypatch, memory, is_buffered):
     client.execute(f"SET session_memory = '{memory}'")
-    sizes = measured(monkeypatch, KvTransaction, "_commit_writes", lambda txn, _: txn._buffer.size_bytes)
+    sizes = measured(monkeypatch, transaction, "commit_writes", lambda txn, _: txn.buffer.size_bytes)
     client.execute("DO $$ BEGIN FOR i IN 1..400 LOOP INSERT INTO t VALUES (i, repeat('x', 2000)); END LOOP; END $$")
     assert (max(sizes, default=0) > 800_000) == is_buffered
     assert client.execute("SELECT sum(length(doc)) FROM t").fetchone() == (800_000,)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdb.txn.writes import TxnWrites
+from dsdb.txn.state import TxnState
 from tests.checkers.history import Violation
 from tests.sim.explorer.cluster import Cluster
 from tests.sim.explorer.subject import Subject, Toucher, check_indexes, expect_fault, expect_told
@@ -35,7 +35,7 @@ class LargeTransaction(Subject):
     is_given_up = False
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
-        patch.setattr(TxnWrites, "is_full", property(lambda txn: len(txn._buffer) >= FLUSH_KEYS))
+        patch.setattr(TxnState, "is_full", property(lambda txn: len(txn.buffer) >= FLUSH_KEYS))
 
     async def set_up(self, cluster: Cluster) -> None:
         await cluster.run(*ITEMS)
