@@ -8,9 +8,9 @@ Work is long once it has had FREE_SLICES.  A statement needs several turns of th
 a slice for each of them.
 
 An idle loop does not prove that statements leave time.  They may be at another node, which has to apply what long work writes here, or
-which shares the processors.  So while statements fill any node, long work also rests (`dsdb.env.traffic` tells that).  The rest follows
+which shares the processors.  So while statements fill any node, long work also rests (`dsdb.load_control` decides).  The rest follows
 from all the time since the last turn, so it also limits what the work causes in threads and at other nodes.
-While clients have a backlog, their node counts as full here.
+It also rests while clients have a backlog.
 
 Invariants:
 - Long work begins a slice only if nothing else is ready, or if it would else get less than SHARE_MIN of the loop's time.
@@ -19,7 +19,8 @@ Invariants:
 - While a statement waits for a lock, nothing rests, and long work gets SHARE_AWAITED.  Urgent turns never wait for an idle loop.
 - Without a poller, as in most simulations, a turn is one checkpoint.  So no real clock decides anything there.
 
-Not here: finding out that the loop is idle (`dsdb.env.poller`).
+Not here: finding out that the loop is idle (`dsdb.env.poller`); the rests of work that has large steps or a share of its own
+(`dsdb.env.traffic`).
 """
 
 import sys
@@ -34,19 +35,16 @@ import msgspec
 import trio
 from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task
 
+from dsdb.load_control import SHARE_MIN, WorkState
 from dsdb.timeline import Purpose, spending
 
 SLICE_S = 0.001
 """A task may keep the loop for so long, and then until its next turn."""
 FREE_SLICES = 32
 """Work is short until it has had so many slices.  They are counted, so that an overloaded node makes no statement long.  Only beside
-other sessions that fill no node, a slice that overruns counts by its processor time."""
+other sessions, and in the state FREE, a slice that overruns counts by its processor time."""
 FORGOTTEN_SLICES_PER_S = 50.0
 """The account of a task that is no statement forgets slices at this rate.  So a task that does a little now and then stays short."""
-SHARE_MIN = 0.1
-"""Share of the time for long work, if short work leaves none."""
-SHARE_AWAITED = 0.5
-"""The same while a statement waits for a lock, which long work may hold."""
 STEP_MAX_S = 0.2
 """A longer time between two turns calls for no longer rest, because the work has probably waited."""
 GATES_SHORT_WORK = sys.version_info < (3, 12)
@@ -178,12 +176,11 @@ class Scheduler:
         self._loop_thread = threading.get_ident()
         self._rests_end = trio.Event()
 
-    def adapt(self, *, is_steady: bool = False, has_company: bool = False, is_full: bool = False, is_awaited: bool = False) -> None:
-        """Take the state of the cluster: whether statements are steady, come from several sessions, fill a node, and wait for locks."""
+    def adapt(self, state: WorkState = WorkState.FREE, *, is_steady: bool = False, has_company: bool = False) -> None:
+        """Take the state of the cluster, and whether its statements are steady and come from several sessions."""
         was_resting, self._is_steady = self.share < 1, is_steady
-        self._times_slices = has_company and not is_full
-        self.share = SHARE_MIN if is_full and not is_awaited else 1.0
-        self._share_min = SHARE_AWAITED if is_awaited else SHARE_MIN
+        self._times_slices = has_company and state is WorkState.FREE
+        self.share, self._share_min = state.share, state.share_min
         if was_resting and self.share == 1:
             self._rests_end.set()
             self._rests_end = trio.Event()

@@ -12,18 +12,8 @@ import trio.testing
 
 from dsdb.env.poller import Watch, current_poller, install_poller
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.scheduler import (
-    CURRENT,
-    FREE_SLICES,
-    SHARE_AWAITED,
-    SHARE_MIN,
-    SLICE_S,
-    STEP_MAX_S,
-    begin_work,
-    in_turn,
-    in_turn_by_processor,
-    turn,
-)
+from dsdb.load_control import SHARE_AWAITED, SHARE_MIN, WorkState
+from dsdb.scheduler import CURRENT, FREE_SLICES, SLICE_S, STEP_MAX_S, begin_work, in_turn, in_turn_by_processor, turn
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
 
@@ -159,7 +149,7 @@ async def test_a_statement_is_short_for_its_first_slices_and_its_tasks_share_its
 
 @scheduled
 async def test_a_task_that_works_a_little_now_and_then_stays_short(loop, nursery):
-    CURRENT.scheduler.adapt(is_full=True)
+    CURRENT.scheduler.adapt(WorkState.FULL)
     for _ in range(FREE_SLICES):
         await loop.job(steps=5, is_long=False)
         await trio.sleep(0.25)
@@ -185,7 +175,7 @@ async def test_beside_a_full_node_long_work_rests_for_its_waits_too_and_no_longe
             loop.log.append("remote")
             await trio.sleep(STEP_MAX_S)
 
-    CURRENT.scheduler.adapt(is_full=True)
+    CURRENT.scheduler.adapt(WorkState.FULL)
     nursery.start_soon(remote_steps)
     await trio.sleep(4.5 * STEP_MAX_S / SHARE_MIN)
     assert len(loop.log) == 5
@@ -196,7 +186,7 @@ async def test_beside_a_full_node_long_work_rests_for_its_waits_too_and_no_longe
 
 @scheduled
 async def test_long_work_hurries_while_a_statement_waits_for_a_lock(loop, nursery):
-    CURRENT.scheduler.adapt(is_full=True, is_awaited=True)
+    CURRENT.scheduler.adapt(WorkState.AWAITED)
     nursery.start_soon(loop.job)
     await loop.statements(200)
     assert loop.share("job") >= 0.6 * SHARE_AWAITED
@@ -205,7 +195,7 @@ async def test_long_work_hurries_while_a_statement_waits_for_a_lock(loop, nurser
 @scheduled
 async def test_long_work_under_a_latch_neither_rests_nor_waits_for_an_idle_loop(loop, nursery):
     await turn(is_long=True)
-    CURRENT.scheduler.adapt(is_full=True)
+    CURRENT.scheduler.adapt(WorkState.FULL)
     nursery.start_soon(loop.statements, 1000)
     await loop.job(steps=50, is_urgent=True)
     assert loop.share("job") > 0.45
@@ -217,7 +207,7 @@ async def test_cancellation_ends_a_slice_a_wait_and_a_rest(loop, nursery):
     for is_busy, is_full in ((False, False), (True, False), (True, True)):
         if is_busy:
             nursery.start_soon(loop.statements, 50)
-        CURRENT.scheduler.adapt(is_full=is_full)
+        CURRENT.scheduler.adapt(WorkState.FULL if is_full else WorkState.FREE)
         with trio.move_on_after(0.0235) as scope:
             await loop.job()
         assert loop.now - scope.deadline < 5 * STEP_S
@@ -239,7 +229,7 @@ async def test_cancellation_reaches_short_work_whose_other_waits_are_shielded(lo
 @scheduled
 async def test_a_background_task_does_not_inherit_the_account_of_long_work(loop, nursery):
     await turn(is_long=True)
-    CURRENT.scheduler.adapt(is_full=True)
+    CURRENT.scheduler.adapt(WorkState.FULL)
     async with trio.open_nursery() as tasks:
         BackgroundTasks().start_job(tasks, "job", lambda: loop.job(steps=5, is_long=False))
     assert (len(loop.log), loop.slept_s) == (5, 0)
@@ -252,7 +242,7 @@ async def test_time_in_a_thread_makes_work_long(loop, nursery):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(time, "thread_time", loop.current_time)
-        CURRENT.scheduler.adapt(is_full=True)
+        CURRENT.scheduler.adapt(WorkState.FULL)
         begin_work()
         await in_turn(run, lambda: loop.step("thread", 0.1))
         assert loop.slept_s == 0
@@ -268,7 +258,7 @@ async def test_a_computation_can_rest_for_its_processor_time_only(loop, nursery)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(time, "thread_time", loop.current_time)
-        CURRENT.scheduler.adapt(is_full=True)
+        CURRENT.scheduler.adapt(WorkState.FULL)
         begin_work()
         await in_turn_by_processor(run, lambda: loop.step("thread", 0.05))
         await turn()
@@ -280,7 +270,7 @@ async def test_slices_that_overrun_make_work_long_sooner_unless_a_node_is_full(l
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(time, "thread_time", loop.current_time)
         for is_full in (False, True):
-            CURRENT.scheduler.adapt(has_company=True, is_full=is_full)
+            CURRENT.scheduler.adapt(WorkState.FULL if is_full else WorkState.FREE, has_company=True)
             work = begin_work()
             for _ in range(2):
                 await turn()

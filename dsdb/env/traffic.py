@@ -1,6 +1,6 @@
 """The statements of the whole cluster, as far as the long work of a node has to respect them.
 
-    each gateway, every beat ── ForegroundReport ─▶ all nodes ─▶ Traffic ─▶ `dsdb.scheduler`
+    each gateway, every beat ── ForegroundReport ─▶ all nodes ─▶ Traffic ─▶ `dsdb.load_control` ─▶ `dsdb.scheduler`, and `Traffic.rest`
 
 Invariants:
 - A report counts for a limited time, so a node that has died slows nothing for long.
@@ -12,9 +12,10 @@ Not here: measuring and sending the reports (`dsdb.node.foreground`).
 import msgspec
 import trio
 
-from dsdb.env.beats import BEAT_S, sleep
+from dsdb.env.beats import BEAT_S, sleep_until
 from dsdb.env.clock import Clock
-from dsdb.scheduler import SLICE_S, STEP_MAX_S, Scheduler, turn
+from dsdb.load_control import Load, Pacing, WorkState, decide, rest_s
+from dsdb.scheduler import Scheduler
 
 VALID_S = 3 * BEAT_S
 """A report counts for so long, unless its node sends another one."""
@@ -58,19 +59,19 @@ class Traffic:
         self.is_steady = False
         """Some gateway has steady traffic.  Its writes queue behind large Raft commands, so these should be small."""
         self.has_company = False
-        """Besides, several sessions run statements.  The only session of a cluster gains nothing if its own long work yields."""
+        """Besides, several sessions run statements."""
         self.gates_writers = False
         """The threads of large changes pause for the loop.  Not on a full cluster, where commits would wait for them."""
         self.has_long = False
         """A long statement runs at some gateway."""
         self.heeds_backlogs = False
         """A long statement runs, and long work would rest for clients that are behind."""
-        self._is_idle = True
+        self._load = Load()
         self._reviewed_at = clock.now()
         self.active_at = clock.now()
         """When some gateway was last known to run statements."""
-        self._limited_s = 0.0
-        """Sum of the pauses of `limit`."""
+        self._rested_s = 0.0
+        """Sum of the times in `rest`."""
         self._reports: dict[int, tuple[float, ForegroundReport]] = {}
         """The latest report of each node, and until when it counts."""
 
@@ -82,7 +83,7 @@ class Traffic:
     @property
     def paused_s(self) -> float:
         """Return the time in which long work has yielded to statements."""
-        return self._limited_s + (self.scheduler.waited_s if self.scheduler else 0.0)
+        return self._rested_s + (self.scheduler.waited_s if self.scheduler else 0.0)
 
     def hear(self, node_id: int, report: ForegroundReport) -> None:
         """Take the report of this node or of another one."""
@@ -91,7 +92,7 @@ class Traffic:
         # A review reads all reports, so one for each report would cost the square of the number of nodes.
         if earlier is None or now >= self._reviewed_at + BEAT_S / 2 or _flags(report) != _flags(earlier[1]):
             self.review()
-        elif not self._is_idle:
+        elif self._load.is_active:
             self.active_at = now
 
     def lags(self) -> dict[int, float]:
@@ -103,40 +104,40 @@ class Traffic:
         now = self._reviewed_at = self.now()
         self._reports = {node_id: heard for node_id, heard in self._reports.items() if heard[0] >= now}
         reports = [report for _, report in self._reports.values()]
-        self._is_idle = not any(report.is_active for report in reports)
-        if not self._is_idle:
+        gateways = sum(report.is_active for report in reports)
+        if gateways:
             self.active_at = now
         self.is_steady = any(report.samples for report in reports)
         self.has_long = any(report.has_long for report in reports)
-        gateways = sum(report.is_active for report in reports)
         self.has_company = any(report.samples and (gateways > 1 or not report.is_alone) for report in reports)
-        if self.scheduler is not None:
-            is_full = self.has_company and any(report.slow for report in reports)
-            is_awaited = any(report.awaited for report in reports)
-            self.gates_writers = self.has_company and (is_awaited or not is_full)
-            self.heeds_backlogs = self.has_long and self.has_company and not (is_full or is_awaited)
-            is_behind = self.heeds_backlogs and any(report.is_behind for report in reports)
-            self.scheduler.adapt(
-                is_steady=self.is_steady, has_company=self.has_company, is_full=is_full or is_behind, is_awaited=is_awaited
-            )
+        if self.scheduler is None:
+            self._load = Load(is_active=gateways > 0)  # only the work's own share applies then
+            return
+        self._load = Load(
+            is_active=gateways > 0,
+            has_company=self.has_company,
+            has_long=self.has_long,
+            is_full=any(report.slow for report in reports),
+            is_behind=any(report.is_behind for report in reports),
+            is_awaited=any(report.awaited for report in reports),
+        )
+        state = decide(self._load).work
+        self.gates_writers = self.has_company and state is not WorkState.FULL
+        self.heeds_backlogs = self.has_long and self.has_company and state in (WorkState.FREE, WorkState.BEHIND)
+        self.scheduler.adapt(state, is_steady=self.is_steady, has_company=self.has_company)
 
-    async def wait_caught_up(self, wait_max_s: float = STEP_MAX_S) -> None:
-        """Wait while clients are behind, but only briefly."""
-        if self.heeds_backlogs and self.scheduler is not None and self.share < 1:
-            await self.scheduler.rest_until(trio.current_time() + wait_max_s)
+    async def rest(self, pacing: Pacing, step_s: float = 0.0) -> None:
+        """Rest between two steps of long work, for as long as the load demands.  step_s: the time of the last one.
 
-    async def rest(self, began: float, rest_max_s: float) -> None:
-        """Rest for as long as a step has taken, so that the statements of other sessions catch up.  It never waits for an idle loop."""
-        if self.has_company and self.scheduler is not None and (step_s := self.now() - began) > SLICE_S:
-            await sleep(min(step_s, rest_max_s))
-
-    async def limit(self, began: float, share_max: float) -> float:
-        """End a step of work that takes at most a share of the time, unless the cluster is idle.  Return when the next step begins."""
-        # The scheduler's rests count towards the limit.
-        left_s = (self.now() - began) * (self.share / share_max - 1)
-        while left_s > 0 and not self._is_idle:
-            await trio.sleep(min(left_s, BEAT_S))
-            self._limited_s += min(left_s, BEAT_S)
-            left_s -= BEAT_S
-        await turn(is_long=True)
-        return self.now()
+        It never waits for an idle loop, and may not yield at all.  So it is no substitute for a turn.
+        """
+        rested_s = 0.0
+        # The load may change meanwhile, so a long rest asks again at each beat.
+        while (pause_s := min(rest_s(self._load, pacing, step_s) - rested_s, BEAT_S)) > 0:
+            began = trio.current_time()
+            if pacing.catch_up_s and self.scheduler is not None:
+                await self.scheduler.rest_until(began + pause_s)
+            else:
+                await sleep_until(began + pause_s)
+            rested_s += pause_s
+            self._rested_s += trio.current_time() - began

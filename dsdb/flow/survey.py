@@ -30,6 +30,7 @@ from dsdb.flow.gather import Gatherer
 from dsdb.flow.scanning import Piece, Scanner, ScanSource
 from dsdb.kv.errors import KvError, KvErrorDetail, sentence
 from dsdb.kv.ids import NodeId
+from dsdb.load_control import Pacing
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
 from dsdb.scheduler import in_turn_by_processor, turn
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -214,7 +215,9 @@ class SurveyRunner:
                             await in_turn_by_processor(self._worker.run, step)
                     read_to = end
                     if request.work_share < 1:
-                        begun = await self._traffic.limit(begun, request.work_share)
+                        await self._traffic.rest(Pacing(share=request.work_share), self._traffic.now() - begun)
+                        await turn(is_long=True)
+                        begun = self._traffic.now()
         except KvError as error:
             return _Left(Piece(piece.range_id, Span(read_to, piece.span.end)), error.detail)
         return None

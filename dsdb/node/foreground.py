@@ -22,10 +22,10 @@ from dsdb.env.beats import BEAT_S, beat_after, sleep_until
 from dsdb.env.processor import Processor
 from dsdb.env.traffic import ForegroundReport
 from dsdb.kv.ids import NodeId
+from dsdb.load_control import LAG_HIGH_S, LAG_UNSAFE_S
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import CURRENT
-from dsdb.session.load_control import LAG_HIGH_S, LAG_UNSAFE_S
 
 FOREGROUND: Method[ForegroundReport, None] = Method(91, "foreground", MethodKind.ONEWAY, ForegroundReport, None)
 

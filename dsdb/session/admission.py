@@ -4,8 +4,8 @@
                     └▶ queue ─▶ clients are patient: oldest first, for as long as it takes
                              └▶ many clients give up: newest first, and the others get 53000 shortly before they would give up
 
-Each sweep of the sessions counts the slots anew, without the transactions that are idle or wait, and lets `load_control` choose their
-number.
+Each sweep of the sessions counts the slots anew, without the transactions that are idle or wait, and lets `dsdb.load_control` choose
+their number.
 
 Invariants:
 - While no client gives up and no lease is in danger, a transaction waits only for the few sweeps in which the slots multiply.
@@ -29,7 +29,7 @@ from typing import ClassVar
 import trio
 
 from dsdb.env.pending import Pending
-from dsdb.session.load_control import AGE_PART, SLOTS, SLOTS_MIN, Load, Running, Usage, next_slots
+from dsdb.load_control import AGE_PART, SLOTS, SLOTS_MIN, Load, Running, Usage, decide
 from dsdb.session.overload import CONFIRMED_S, PATIENCE_S_MAX, PROBE_EVERY, STALLED_S, Overload, Tenant
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transaction_status import TransactionStatus
@@ -370,7 +370,7 @@ class Admission(TransactionSlots):
             lasting_lag_s=lasting_lag_s,
             average_lag_s=average_lag_s,
         )
-        self.limit = next_slots(load)
+        self.limit = decide(load).slots
 
     def _refuse(self, requested_by: float) -> None:
         due = (

@@ -10,7 +10,7 @@ Invariants:
 - It reads no clock, so the same reports give the same result.
 - A program that is killed confirms no overload, because its clients give up only once.
 
-Not here: which clients count, and the queue (`admission`); the number of slots (`load_control`).
+Not here: which clients count, and the queue (`admission`); the number of slots (`dsdb.load_control`).
 """
 
 import math

@@ -21,12 +21,12 @@ import msgspec
 import trio
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.load_control import SLOTS_LAGGING, Running, Usage
 from dsdb.protocol.errors import ProtocolError
 from dsdb.scheduler import FREE_SLICES, Work, begin_work
 from dsdb.session.admission import Admission
 from dsdb.session.backlog import Backlog
 from dsdb.session.limits import SessionLimits
-from dsdb.session.load_control import SLOTS_LAGGING, Running, Usage
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
 from dsdb.session.spans import Spans
 from dsdb.session.statement_outcomes import StatementOutcomes

@@ -31,6 +31,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, DiskTrouble, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.intent_requests import LayBlockRequest, LayChangesReply, LayChangesRequest
 from dsdb.large_imports import deferrable_imports
+from dsdb.load_control import Pacing
 from dsdb.scheduler import in_turn
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
@@ -47,10 +48,10 @@ YIELDING_BYTES = 1 << 20
 """Arrow data and keys of a block beside steady traffic.  Small writes queue behind its Raft entry."""
 REFERRING_ROWS_MAX = 1_024
 """Rows of a block that refer to large values.  The leaseholder checks them without a pause."""
-REST_MAX_S = 0.02
-"""Longest rest after such a block, in which links, logs and disks carry only small commits."""
-CATCH_UP_MAX_S = 0.5
-"""Longest wait of a block for clients that are behind.  Each block sets them back by tens of milliseconds."""
+AFTER_BLOCK = Pacing(rest_max_s=0.02)
+"""The rest after such a block, in which links, logs and disks carry only small commits."""
+BEFORE_BLOCK = Pacing(catch_up_s=0.5)
+"""The wait of a block for clients that are behind.  Each block sets them back by tens of milliseconds."""
 SEQUENCE_WAIT_S = 1.0
 """Longest wait for the earlier blocks.  Otherwise the time limits of the blocks would add up while a range is unavailable."""
 
@@ -197,10 +198,10 @@ class BlockWriter:
             if self._traffic.is_steady and earlier is not None and not earlier.is_set():
                 with trio.move_on_after(SEQUENCE_WAIT_S):
                     await earlier.wait()
-            await self._traffic.wait_caught_up(CATCH_UP_MAX_S)
+            await self._traffic.rest(BEFORE_BLOCK)
             began = self._traffic.now()
             await send()
-            await self._traffic.rest(began, REST_MAX_S)
+            await self._traffic.rest(AFTER_BLOCK, self._traffic.now() - began)
         finally:
             answered.set()
 

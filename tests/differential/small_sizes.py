@@ -170,7 +170,7 @@ def small_sizes(seed: int = 1) -> Iterator[None]:
 def main() -> None:
     from dsdb.cli.main import main as run
 
-    with small_sizes(), mock.patch("dsdb.session.admission.SLOTS", 1), mock.patch("dsdb.session.load_control.SLOTS", 1):
+    with small_sizes(), mock.patch("dsdb.session.admission.SLOTS", 1), mock.patch("dsdb.load_control.SLOTS", 1):
         run([*sys.argv[1:], *["--python"] * (sys.argv[1:2] == ["start"])], prog_name="dsdb")
 
 

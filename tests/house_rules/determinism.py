@@ -16,6 +16,7 @@ PURE = (
         "dsdb.coordinator.plan_context",
     ),
     "dsdb.coordinator.placement",
+    "dsdb.load_control",
     *(
         "dsdb.store.concurrency.latches",
         "dsdb.store.concurrency.lock_table",

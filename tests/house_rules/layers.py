@@ -86,6 +86,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.storage.columnar",), "columnar blocks over the versions of keys"),
     (("dsdb.storage",), "bytes and versions; knows nothing above"),
     (("dsdb.scheduler",), "decides when long work runs, in every layer"),
+    (("dsdb.load_control",), "chooses the slots of admission and the share of long work"),
     (("dsdb.timeline",), "all layers mark what a statement waits for"),
     (("dsdb.thread_frames",), "the watchdog and cancellations look at other threads"),
     (("dsdb.chance",), "random numbers apart from those of the program"),

@@ -6,8 +6,9 @@ import trio
 from dsdb.env.beats import BEAT_S, sleep_to_beat
 from dsdb.env.processor import ProcessorTimes
 from dsdb.env.traffic import VALID_S, ForegroundReport
+from dsdb.load_control import SHARE_MIN, Pacing
 from dsdb.node import foreground
-from dsdb.scheduler import SHARE_MIN, Scheduler
+from dsdb.scheduler import Scheduler
 from dsdb.session.backlog import CREDIT_S_MAX, Backlog
 from dsdb.session.session import SHORT_S
 from tests.node.hosts import Hosts, simulate
@@ -138,7 +139,7 @@ def test_a_job_at_another_node_rests_while_a_client_is_behind_but_not_for_ever(h
             assert not await rests_after(1.5, 0.015, 0.002)
             assert await rests_after(0.07, 0, 0.04) == has_job
             began = trio.current_time()
-            await traffic.wait_caught_up()
+            await traffic.rest(Pacing(catch_up_s=0.2))
             assert (0 < trio.current_time() - began < 0.06) == has_job
             assert not await rests_after(0.5, 0.015, 0.002)
             assert await rests_after(1, 0, 0.04) == has_job
@@ -195,7 +196,8 @@ def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing()
 
         async def pause_after(step_s: float) -> float:
             began = traffic.now()
-            return await traffic.limit(began - step_s, 0.2) - began
+            await traffic.rest(Pacing(share=0.2), step_s)
+            return traffic.now() - began
 
         await trio.sleep(1)
         assert await pause_after(0.1) == 0

@@ -11,7 +11,8 @@ from contextlib import aclosing, asynccontextmanager, nullcontext
 import pytest
 import trio
 
-from dsdb.session import admission, load_control, overload
+from dsdb import load_control
+from dsdb.session import admission, overload
 from dsdb.session.console import ConsoleRequest, ConsoleText
 from dsdb.session.overload import Overload, Tenant
 from dsdb.session.web_client import WebClient

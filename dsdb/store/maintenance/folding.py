@@ -36,6 +36,7 @@ from dsdb.env.beats import sleep_to_beat
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.large_imports import deferrable_imports
+from dsdb.load_control import Pacing
 from dsdb.scheduler import in_turn, turn
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache, is_wide
@@ -512,7 +513,8 @@ class Folding:
         elif len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
             self.dropped += 1
             return None
-        await context.traffic.limit(began, max(self.share, SHARE_MIN))
+        await context.traffic.rest(Pacing(share=max(self.share, SHARE_MIN)), context.clock.now() - began)
+        await turn(is_long=True)
         return done
 
     def _has_room(self, size_bytes: int, grown_bytes: int) -> bool:

@@ -19,12 +19,13 @@ from dsdb.env.pending import Pending
 from dsdb.env.poller import current_poller
 from dsdb.env.traffic import Traffic
 from dsdb.kv.ids import RangeId
-from dsdb.scheduler import SLICE_S
+from dsdb.load_control import Pacing
+from dsdb.scheduler import SLICE_S, turn
 
 LARGE_ENTRY_BYTES = 64 << 10
 """A larger entry takes a millisecond or more to apply."""
-REST_MAX_S = 0.01
-"""Enough for a few small commits."""
+AFTER_STEP = Pacing(rest_max_s=0.01)
+"""The rest is enough for a few small commits."""
 
 
 class ApplyPacing:
@@ -65,5 +66,6 @@ class ApplyPacing:
                 del self.waiting[range_id]
                 self._admitted.add(range_id)
                 self._apply(range_id)
-                await beats.sleep(min(self._traffic.now() - began, REST_MAX_S))
+                await self._traffic.rest(AFTER_STEP, self._traffic.now() - began)
+                await turn(is_urgent=True)
             self._has_work = Pending()

@@ -17,6 +17,8 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
+from dsdb.load_control import Pacing
+from dsdb.scheduler import turn
 from dsdb.storage.columnar.scans.duckdb_scan import SpanRows
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import NO_WRITES
@@ -126,7 +128,9 @@ class ColumnRefresh:
                     if scan.missed:
                         await scan.disk.load(scan.missed, loaded)
                         scan.missed.clear()
-                    began = await context.traffic.limit(began, REFRESH_SHARE)
+                    await context.traffic.rest(Pacing(share=REFRESH_SHARE), context.clock.now() - began)
+                    await turn(is_long=True)
+                    began = context.clock.now()
                 self.spans += 1
         except (IntentsFoundError, KvError):
             # A transaction writes there, or the span is unreadable, which the store notes itself.

@@ -42,7 +42,8 @@ from dsdb.kv.intent_requests import (
 )
 from dsdb.kv.lock_requests import mode_of_write
 from dsdb.kv.requests import BumpReply, Reply
-from dsdb.scheduler import turn
+from dsdb.load_control import Pacing
+from dsdb.scheduler import SLICE_S, turn
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.format.key_run import KeyRun
@@ -77,7 +78,7 @@ SPANS_ROWS_MAX = 200_000
 SPANS_S = 1.0
 """Time after which such a request begins nothing more, because the work takes longer on a busy node.  A request that exceeds the time limit
 of a call (`dsdb.ranges.router`) would be repeated, and might never end."""
-LATCHED_REST_S = 0.001
+UNDER_LATCH = Pacing(rest_max_s=SLICE_S)
 """Rest between two steps under a latch: enough for the loop iterations of a small request, which would else each wait for a step."""
 
 
@@ -297,7 +298,8 @@ class _WriteChanges(Operation[Reply]):
             while True:
                 began = context.clock.now()
                 next(steps)
-                await context.traffic.rest(began, LATCHED_REST_S)
+                if (step_s := context.clock.now() - began) > SLICE_S:
+                    await context.traffic.rest(UNDER_LATCH, step_s)
                 await turn(is_urgent=True)
         except StopIteration as end:
             decided: Decided[Reply] = end.value

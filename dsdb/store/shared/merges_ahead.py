@@ -23,7 +23,8 @@ from dsdb.env.disk import Offload
 from dsdb.env.traffic import Traffic
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import ResolveItem
-from dsdb.scheduler import in_turn
+from dsdb.load_control import Pacing
+from dsdb.scheduler import STEP_MAX_S, in_turn
 from dsdb.storage.engine.port import Engine
 from dsdb.storage.errors import StorageError
 from dsdb.store.state.block_merging import BlockMerging, to_merge
@@ -107,7 +108,7 @@ class MergesAhead:
             while True:
                 merge = await self._receive.receive()
                 try:
-                    await self._traffic.wait_caught_up()
+                    await self._traffic.rest(Pacing(catch_up_s=STEP_MAX_S))
                     await in_turn(worker.run, merge.merging.compute, holds_gil=self._traffic.gates_writers)
                     merge.is_computed = True
                 except StorageError:

@@ -1,14 +1,25 @@
-"""Chooses how many transactions a gateway runs at a time: a pure function from the measurements of one sweep to a number of slots.
+"""The controller of load: `decide` is a pure function from measurements to the slots of a gateway and the share of long work.
 
 A queue puts the whole wait of a transaction into its first statement, which fails clients that limit the time of each statement.
-So the number depends on what the clients have shown.  The first state that applies counts:
+So the slots depend on what the gateway's clients have shown.  The first state that applies counts:
 
     SLOW_TRANSACTIONS   they give up on transactions           as few slots as keep the node busy, so that transactions are short
     LAGGING             a loop lags so that leases may lapse   fewer, in proportion to the lag
     SLOW_STATEMENTS     they give up on statements             as many as keep the running statements short
     OPEN                nobody gives up                        as many as want to run
 
-Not here: measuring, and the queue (`admission`); what the clients have shown (`overload`); the share of long work (`dsdb.scheduler`).
+Long work burdens other nodes too, so its share depends on the statements of the whole cluster:
+
+    AWAITED             a statement waits for a lock           all idle time, and half of a busy loop, because it may hold that lock
+    FULL                statements fill some node              a tenth of the time
+    BEHIND              clients have a backlog beside it       the same, and large steps wait
+    FREE                none of these                          all idle time, and a tenth of a busy loop
+
+Invariants:
+- The slots depend only on the gateway's measurements, and the share only on the cluster's.  So each caller gives only its own.
+
+Not here: the queue that obeys the slots (`dsdb.session.admission`); the turns and rests that obey the share (`dsdb.scheduler`,
+`dsdb.env.traffic`).
 """
 
 import enum
@@ -31,6 +42,10 @@ LAG_HIGH_S = 0.02
 """Average lag above which the slots become fewer while clients give up on transactions."""
 LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
 """On a busy node, a lower lag has the same effect while the median age of the transactions is above this."""
+SHARE_MIN = 0.1
+"""Share of the time for long work, if short work leaves none."""
+SHARE_AWAITED = 0.5
+"""The same while a statement waits for a lock."""
 
 
 class Usage(enum.Enum):
@@ -53,9 +68,10 @@ class Running(NamedTuple):
 
 
 class Load(NamedTuple):
-    """The measurements of one sweep.  Each lag is the higher of this node's and that of the nodes for which it waits."""
+    """The measurements."""
 
-    slots: float
+    # Of a gateway, at one sweep.  Each lag is the higher of this node's and that of the nodes for which it waits.
+    slots: float = SLOTS
     """Their number so far."""
     running: Sequence[Running] = ()
     """The transactions that have slots."""
@@ -74,6 +90,20 @@ class Load(NamedTuple):
     """The lag that both of the last two sweeps have had, so that a single stall does not count."""
     average_lag_s: float = 0.0
 
+    # Of the cluster, by the reports of its nodes.
+    is_active: bool = False
+    """Some statement runs."""
+    has_company: bool = False
+    """Statements are steady, and come from several sessions.  The only session of a cluster gains nothing if its own long work yields."""
+    has_long: bool = False
+    """A long statement runs."""
+    is_full: bool = False
+    """Short statements fill some node."""
+    is_behind: bool = False
+    """The clients of some gateway have a backlog."""
+    is_awaited: bool = False
+    """A statement waits for a lock."""
+
 
 class LoadState(enum.Enum):
     """What limits the slots."""
@@ -84,8 +114,69 @@ class LoadState(enum.Enum):
     OPEN = enum.auto()
 
 
-def state_of(load: Load) -> LoadState:
-    """Return the first state that applies."""
+class WorkState(enum.Enum):
+    """What limits long work."""
+
+    AWAITED = enum.auto()
+    FULL = enum.auto()
+    BEHIND = enum.auto()
+    FREE = enum.auto()
+
+    @property
+    def share(self) -> float:
+        """Return the share of the time in which each piece of long work does not rest."""
+        return SHARE_MIN if self in (WorkState.FULL, WorkState.BEHIND) else 1.0
+
+    @property
+    def share_min(self) -> float:
+        """Return the share of a busy loop that all long work gets together."""
+        return SHARE_AWAITED if self is WorkState.AWAITED else SHARE_MIN
+
+
+class Decision(NamedTuple):
+    """What holds until the next measurements."""
+
+    state: LoadState
+    slots: float
+    work: WorkState
+
+
+class Pacing(NamedTuple):
+    """How some long work rests beyond what its turns do.  The longest rest that applies counts."""
+
+    share: float = 1.0
+    """It takes at most this share of the time while any statement runs."""
+    rest_max_s: float = 0.0
+    """Beside other sessions it rests for as long as its step has taken, up to this.  For large steps that cannot wait for an idle loop."""
+    catch_up_s: float = 0.0
+    """It waits for up to so long while clients are behind."""
+
+
+def decide(load: Load) -> Decision:
+    """Return the states, and with them the slots and the share of long work."""
+    state = _state_of(load)
+    return Decision(state, _next_slots(load, state), _work_state_of(load))
+
+
+def rest_s(load: Load, pacing: Pacing, step_s: float) -> float:
+    """Return how long work has to rest after a step."""
+    work = _work_state_of(load)
+    # The next turn rests for the state's share, which counts towards the work's own.
+    for_share_s = step_s * (work.share / pacing.share - 1) if load.is_active else 0.0
+    for_others_s = min(step_s, pacing.rest_max_s) if load.has_company else 0.0
+    for_backlog_s = pacing.catch_up_s if work is WorkState.BEHIND else 0.0
+    return max(for_share_s, for_others_s, for_backlog_s)
+
+
+def _work_state_of(load: Load) -> WorkState:
+    if load.is_awaited:
+        return WorkState.AWAITED
+    if load.has_company and load.is_full:
+        return WorkState.FULL
+    return WorkState.BEHIND if load.has_company and load.has_long and load.is_behind else WorkState.FREE
+
+
+def _state_of(load: Load) -> LoadState:
     if load.limits_transactions:
         return LoadState.SLOW_TRANSACTIONS
     if load.lasting_lag_s > LAG_UNSAFE_S:
@@ -93,9 +184,8 @@ def state_of(load: Load) -> LoadState:
     return LoadState.SLOW_STATEMENTS if load.patience_s else LoadState.OPEN
 
 
-def next_slots(load: Load) -> float:
-    """Return the number of slots until the next sweep."""
-    match state := state_of(load):
+def _next_slots(load: Load, state: LoadState) -> float:
+    match state:
         case LoadState.SLOW_TRANSACTIONS:
             return _keep_transactions_short(load)
         case LoadState.LAGGING:
