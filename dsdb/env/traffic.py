@@ -17,7 +17,9 @@ from dsdb.env.clock import Clock
 from dsdb.load_control import Load, Pacing, WorkState, decide, rest_s
 from dsdb.scheduler import Scheduler
 
-VALID_S = 3 * BEAT_S
+SMOOTHED_BEATS = 3
+"""The state of a node follows from about so many beats, so that a single stall changes nothing."""
+VALID_S = SMOOTHED_BEATS * BEAT_S
 """A report counts for so long, unless its node sends another one."""
 
 

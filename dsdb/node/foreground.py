@@ -20,9 +20,9 @@ from msgspec.structs import astuple, replace
 
 from dsdb.env.beats import BEAT_S, beat_after, sleep_until
 from dsdb.env.processor import Processor
-from dsdb.env.traffic import ForegroundReport
+from dsdb.env.traffic import SMOOTHED_BEATS, ForegroundReport
 from dsdb.kv.ids import NodeId
-from dsdb.load_control import LAG_HIGH_S, LAG_UNSAFE_S
+from dsdb.load_control import FALL, LAG_HIGH_S, LAG_UNSAFE_S
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import CURRENT
@@ -31,24 +31,18 @@ FOREGROUND: Method[ForegroundReport, None] = Method(91, "foreground", MethodKind
 
 TRAFFIC_MIN = 4
 """Statements that must end in each of two consecutive beats to count as steady traffic."""
-DELAYED_BEATS = 8
-"""Traffic stays steady for so many beats in which statements run but no short one ends."""
+STANDING_BEATS = 8
+"""A state stands for so many beats without news: a report is not repeated, and traffic stays steady although no short statement ends."""
 FULL_PART = 0.4
 """Statements fill a node if its loop spends this part of the time on short work.  Most of the rest they spend at other nodes."""
 STATEMENT_MAX_S = 0.002
 """At most so much of that work is put down to each statement, because the Raft commands of long work are among it."""
 QUEUE_MIN = 2.5
 """That limit does not apply while so many short statements run at a time, on average."""
-QUEUE_WEIGHT = 0.3
-"""Weight of the last beat in that average and in the rate.  So the burst after one stall is no queue."""
 SAME_RATE = 0.7
 """A queue does not count while the rate is within this factor of the last one without a queue: long work only delays a light load."""
-LAG_BEATS = 3
-"""A node reports the median lag of so many beats."""
-LAG_REPORTED_S_MAX = 1.1 * LAG_UNSAFE_S
-"""A report stands for many sweeps of a gateway, each of which reduces its slots by the excess."""
-STANDING_BEATS = 8
-"""Beats for which a report is not repeated, unless the state changes."""
+LAG_REPORTED_S_MAX = LAG_UNSAFE_S / FALL
+"""A report stands for many sweeps of a gateway, each of which reduces its slots by the excess.  So they fall at the usual rate."""
 
 
 class Foreground:
@@ -76,7 +70,7 @@ class Foreground:
         self._measured: tuple[float, float] | None = None
         """The time of the last beat and the loop's short work until then, if that beat had steady traffic."""
         self._steady_beats = 0
-        """What is left of DELAYED_BEATS; 0 without steady traffic."""
+        """What is left of STANDING_BEATS; 0 without steady traffic."""
         self._last = ForegroundReport()
         self._standing: tuple[bool, ...] = ()
         """Which fields of the last report that was sent were set, …"""
@@ -87,14 +81,14 @@ class Foreground:
         """Report until cancelled."""
         nothing, running = ForegroundReport(), self._sessions.running
         self._traffic.scheduler, running.on_sweep = CURRENT.scheduler, self._note_sweep
-        running.admission.remote_lag_s, lags = self._remote_lag_s, deque([0.0] * LAG_BEATS, LAG_BEATS)
+        running.admission.remote_lag_s, lags = self._remote_lag_s, deque([0.0] * SMOOTHED_BEATS, SMOOTHED_BEATS)
         while True:
             await sleep_until(due := beat_after(BEAT_S))
             report = self._report()
             running.admission.is_busy = report.slow > 0
             if self._traffic.is_steady:
                 lags.append(trio.current_time() - due)
-                if (lag_s := sorted(lags)[LAG_BEATS // 2]) > LAG_HIGH_S:
+                if (lag_s := sorted(lags)[SMOOTHED_BEATS // 2]) > LAG_HIGH_S:
                     report = replace(report, lag_s=min(lag_s, LAG_REPORTED_S_MAX))
             if self._traffic.scheduler is not None:
                 report = replace(report, has_long=running.has_long, is_behind=self._last.is_behind and bool(running.sessions))
@@ -126,12 +120,12 @@ class Foreground:
         if ended >= (1 if is_queued else TRAFFIC_MIN):
             now, short_s = self._measured = trio.current_time(), self._processor().busy_s - (scheduler.long_s if scheduler else 0.0)
             if before is not None:
-                self._steady_beats = DELAYED_BEATS
+                self._steady_beats = STANDING_BEATS
                 full_s = FULL_PART * (now - before[0])
                 is_full = short_s - before[1] >= full_s and (is_queued or ended * STATEMENT_MAX_S >= full_s)
                 return ForegroundReport(True, ended, ended * is_full, self._awaited(), is_alone=is_alone)
         if self._steady_beats and running.sessions and (self._traffic.has_company or not is_alone):
-            self._steady_beats = DELAYED_BEATS if ended and has_short else self._steady_beats - 1
+            self._steady_beats = STANDING_BEATS if ended and has_short else self._steady_beats - 1
             return ForegroundReport(True, max(ended, 1), awaited=self._awaited(), is_alone=is_alone)
         self._steady_beats = 0
         return ForegroundReport(bool(ended or self._sessions.statistics().running), awaited=self._awaited())
@@ -141,8 +135,8 @@ class Foreground:
         running, (sweeps, found) = self._sessions.running, self._swept
         self._swept = running.sweeps, running.short_swept
         last = (running.short_swept - found) / max(running.sweeps - sweeps, 1)
-        self._queue += QUEUE_WEIGHT * (min(last, 2 * QUEUE_MIN) - self._queue)
-        self._rate += QUEUE_WEIGHT * (ended - self._rate)
+        self._queue += (min(last, 2 * QUEUE_MIN) - self._queue) / SMOOTHED_BEATS
+        self._rate += (ended - self._rate) / SMOOTHED_BEATS
         if self._queue < 1:
             self._calm_rate = self._rate
         return self._queue >= QUEUE_MIN and not SAME_RATE * self._calm_rate < self._rate < self._calm_rate / SAME_RATE

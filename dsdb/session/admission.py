@@ -44,23 +44,24 @@ LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
 # The transactions that take a slot.
 STALLED_LAGS = 10
 """A statement is long, or blocked by a lock or a failed range, once it has run for STALLED_S plus so many lags."""
-COUNTED_S = 2.0
-"""A transaction counts for so long at most, or for the clients' patience in an overload."""
+ANSWER_S_MAX = 2.0
+"""The queue moves within this time.  Older transactions lose their slots (in an overload only after the clients' patience), and
+refusals come no later."""
 CONVOY_S = 30.0
 """Waits for locks and ranges are a convoy, and not a blockage, if all would end within this time at the present rate."""
 
 # The queue in an overload.
-STALE_PART, REFUSAL_PART = 0.6, 0.75
-"""Parts of the clients' patience: the waits after which a transaction comes last, and is refused.  Earlier refusals bring more retries.
-After later ones clients time out and reconnect, which costs far more."""
-REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
-REFUSALS_MAX = 64
-"""At one sweep."""
-RETRY_S, RETRIES_PASSED = 0.2, 64
-"""A session that returns so soon after a wait in vain has not backed off.  Others may pass so many such retries."""
-
-TENANTS_COMPARED = 16
-"""A free slot goes to one of so many tenants whose turn is next."""
+STALE_PART = 0.6
+"""A transaction comes last once it has waited for this part of the clients' patience."""
+REFUSAL_PART = 1 - AGE_PART
+"""A transaction is refused after this part of the clients' patience, because the remainder is too short to run it.  Earlier refusals
+bring more retries.  After later ones clients time out and reconnect, which costs far more."""
+REFUSAL_S_MIN = 0.5
+"""No transaction is refused sooner.  A client that gives up sooner on a running one proves nothing."""
+RETRY_S = 0.2
+"""A session that returns so soon after a wait in vain has not backed off."""
+CANDIDATES_MAX = 64
+"""One decision looks at so many tenants or waiting transactions, and one sweep refuses so many.  That bounds the cost of a long queue."""
 
 _CHARS_MAX = 4096
 _COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*|(?!))*+"
@@ -205,7 +206,7 @@ class Admission(TransactionSlots):
         self.queued += 1
         tenant, now = _tenant_of(session), trio.current_time()
         is_retry = session.has_waited_in_vain and now - session.admitted_at < RETRY_S
-        requested_at = session.connected_at if now - session.connected_at < min(self._overload.patience_s, REFUSAL_S_MAX) else now
+        requested_at = session.connected_at if now - session.connected_at < min(self._overload.patience_s, ANSWER_S_MAX) else now
         is_probe, is_new = not self.queued % PROBE_EVERY, now - session.connected_at < PATIENCE_S_MAX
         waiter = _Waiter(since=now, requested_at=requested_at, is_probe=is_probe, is_retry=is_retry, is_new=is_new)
         self.waiting[session] = self._queues.setdefault(tenant, OrderedDict())[session] = waiter
@@ -264,7 +265,7 @@ class Admission(TransactionSlots):
     def _newest(self, queue: OrderedDict[SessionState, _Waiter]) -> SessionState:
         """Prefer a first attempt.  Otherwise retries would make new requests fail too, and keep an overload alive after its cause."""
         recent = trio.current_time() - AGE_PART * self._overload.patience_s
-        newest = [session for session, waiter in islice(reversed(queue.items()), RETRIES_PASSED) if waiter.requested_at >= recent]
+        newest = [session for session, waiter in islice(reversed(queue.items()), CANDIDATES_MAX) if waiter.requested_at >= recent]
         return min(newest, key=lambda session: queue[session].is_retry, default=next(reversed(queue)))
 
     def _next_tenant(self) -> Tenant:
@@ -275,9 +276,7 @@ class Admission(TransactionSlots):
         stale_at = trio.current_time() - STALE_PART * overload.patience_s
         fresh = (each for each in queues if self._has_patient_client(each) or next(reversed(queues[each].values())).since > stale_at)
         databases, roles = Counter([each.database for each in self.slots]), Counter([each.login_user for each in self.slots])
-        return min(
-            islice(fresh, TENANTS_COMPARED), key=lambda each: (databases[each.database], roles[each.role]), default=next(iter(queues))
-        )
+        return min(islice(fresh, CANDIDATES_MAX), key=lambda each: (databases[each.database], roles[each.role]), default=next(iter(queues)))
 
     def note_given_up(self, session: SessionState, waited_s: float, statement_s: float) -> None:
         """Record that a client no longer waits for its transaction.  That is evidence only if a crowd has delayed it.
@@ -301,7 +300,7 @@ class Admission(TransactionSlots):
             statement_s = max(statement_s, now - self.swept_at, self._last_lag_s)
             overload.note_running(now, transaction_s=waited_s, statement_s=statement_s, lag_s=self._last_lag_s)
         if not was_limited and now < overload.limits_transactions_until and self.limit > SLOTS and not self._fixed_limit:
-            self.limit, self._crowd_leaves_at = SLOTS, now + min(waited_s, COUNTED_S)
+            self.limit, self._crowd_leaves_at = SLOTS, now + min(waited_s, ANSWER_S_MAX)
 
     def _was_in_crowd(self, session: SessionState, statement_s: float) -> bool:
         """Tell whether an admitted transaction has competed with many others."""
@@ -337,14 +336,14 @@ class Admission(TransactionSlots):
         counted = {
             session: running
             for session, running in usages.items()
-            if running.transaction_s < max(COUNTED_S, patience_s)
+            if running.transaction_s < max(ANSWER_S_MAX, patience_s)
             and (running.usage is Usage.SHORT or (patience_s and session in self._contenders))
         }
         self.slots = set(counted)
         self._adapt(lag_s, list(counted.values()))
         self.admit_next()
         if self.is_refusing:
-            self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), REFUSAL_S_MAX))
+            self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), ANSWER_S_MAX))
 
     def note_failure(self, session: SessionState) -> None:
         """Record that a statement has failed, so that the end of its wait is no progress."""
@@ -380,5 +379,5 @@ class Admission(TransactionSlots):
             for session, waiter in queue.items()
             if waiter.requested_at <= requested_by and not waiter.is_probe
         )
-        for tenant, session in list(islice(due, REFUSALS_MAX)):
+        for tenant, session in list(islice(due, CANDIDATES_MAX)):
             self._dequeue(tenant, session).settle(False)

@@ -19,9 +19,7 @@ BUSY_PART = 0.7
 PAUSE_S_MAX = 0.1
 """Longer pauses use credit up.  An occasional slow statement is no backlog, and a rest would delay its own work."""
 CREDIT_TIMES, CREDIT_S_MAX = 3, 4.0
-"""A second in which a client keeps up lets it be behind for so many, up to a limit."""
-RATE_KEPT = 0.99
-"""Weight of the earlier checks in the usual rate, which therefore covers about two seconds."""
+"""A second in which a client keeps up lets it be behind for so many, up to a limit.  Its usual rate covers the time of that limit."""
 OWED_KEPT = 0.8
 """This part of the owed statements remains after a check with pauses, because some clients never make up for lost time."""
 OWED_S_MAX = 0.02
@@ -64,6 +62,7 @@ class Backlog(msgspec.Struct):
             self.owed = 0.0
             return False
         rate = self.recent_ended / self.recent_s if self.recent_s else 0.0
-        self.recent_ended, self.recent_s = RATE_KEPT * self.recent_ended + ended, RATE_KEPT * self.recent_s + passed_s
+        kept = max(1 - passed_s / CREDIT_S_MAX, 0.0)
+        self.recent_ended, self.recent_s = kept * self.recent_ended + ended, kept * self.recent_s + passed_s
         self.owed = max(self.owed * (1.0 if is_busy else OWED_KEPT) + rate * passed_s - ended, 0.0)
         return self.owed > rate * OWED_S_MAX
