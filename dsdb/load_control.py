@@ -40,8 +40,6 @@ RISE_FAR_BELOW, FAR_BELOW = 1.1, 4
 """The factor while clients give up on statements, but the running ones are so many times younger than they need to be."""
 LAG_HIGH_S = 0.02
 """Average lag above which the slots become fewer while clients give up on transactions."""
-LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
-"""On a busy node, a lower lag has the same effect while the median age of the transactions is above this."""
 SHARE_MIN = 0.1
 """Share of the time for long work, if short work leaves none."""
 SHARE_AWAITED = 0.5
@@ -83,8 +81,6 @@ class Load(NamedTuple):
     """Clients give up on whole transactions, although their statements are quick."""
     has_crowd: bool = False
     """Transactions still run that began before the slots were cut.  Their ages do not tell how many slots are right."""
-    is_busy: bool = False
-    """Short statements fill the node."""
     last_lag_s: float = 0.0
     lasting_lag_s: float = 0.0
     """The lag that both of the last two sweeps have had, so that a single stall does not count."""
@@ -193,19 +189,17 @@ def _next_slots(load: Load, state: LoadState) -> float:
         case LoadState.SLOW_STATEMENTS:
             return _keep_statements_short(load)
         case LoadState.OPEN:
-            safe_rise = LAG_SAFE_S / max(load.last_lag_s, LAG_BUSY_S)
-            return _follow_demand(load, min(max(safe_rise, 1.0), RISE_MAX))
+            safe_rise = LAG_SAFE_S / max(load.last_lag_s, LAG_SAFE_S / RISE_MAX)
+            return _follow_demand(load, max(safe_rise, 1.0))
         case _:
             assert_never(state)
 
 
 def _keep_transactions_short(load: Load) -> float:
     age_s = _median([each.transaction_s for each in load.running])
-    is_too_old = _is_too_old(load, age_s) and not load.has_crowd
-    lag_high_s = LAG_BUSY_S if load.is_busy and age_s > AGE_HIGH_S else LAG_HIGH_S
-    if is_too_old:
+    if _is_too_old(load, age_s) and not load.has_crowd:
         return _fewer(load)
-    if load.average_lag_s > lag_high_s and load.slots >= SLOTS_LAGGING:
+    if load.average_lag_s > LAG_HIGH_S and load.slots >= SLOTS_LAGGING:
         return max(load.slots * FALL, SLOTS_LAGGING)
     return load.slots if load.has_crowd else _follow_demand(load, RISE)
 

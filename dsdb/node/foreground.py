@@ -85,7 +85,6 @@ class Foreground:
         while True:
             await sleep_until(due := beat_after(BEAT_S))
             report = self._report()
-            running.admission.is_busy = report.slow > 0
             if self._traffic.is_steady:
                 lags.append(trio.current_time() - due)
                 if (lag_s := sorted(lags)[SMOOTHED_BEATS // 2]) > LAG_HIGH_S:

@@ -126,8 +126,6 @@ class Admission(TransactionSlots):
         """The average lag of the sweeps, and the last one."""
         self._crowd_leaves_at = -math.inf
         """Until then transactions may run that began before the slots were cut.  Their ages do not tell how many slots are right."""
-        self.is_busy = False
-        """Whether short statements fill the node."""
         self._rates: dict[Tenant, float] = {}
         """The admissions from each queue in about the last second."""
         self.stalled_s = STALLED_S
@@ -364,7 +362,6 @@ class Admission(TransactionSlots):
             patience_s=self._overload.patience_s,
             limits_transactions=self.swept_at < self._overload.limits_transactions_until,
             has_crowd=self.swept_at < self._crowd_leaves_at,
-            is_busy=self.is_busy,
             last_lag_s=max(lag_s, remote_lag_s),
             lasting_lag_s=lasting_lag_s,
             average_lag_s=average_lag_s,
