@@ -51,11 +51,9 @@ CONVOY_S = 30.0
 """Waits for locks and ranges are a convoy, and not a blockage, if all would end within this time at the present rate."""
 
 # The queue in an overload.
-STALE_PART = 0.6
-"""A transaction comes last once it has waited for this part of the clients' patience."""
-REFUSAL_PART = 1 - AGE_PART
-"""A transaction is refused after this part of the clients' patience, because the remainder is too short to run it.  Earlier refusals
-bring more retries.  After later ones clients time out and reconnect, which costs far more."""
+STALE_PART = 1 - AGE_PART
+"""After this part of the clients' patience, the remainder is too short to run a transaction.  So it comes last, and may be refused.
+Earlier refusals bring more retries.  After later ones clients time out and reconnect, which costs far more."""
 REFUSAL_S_MIN = 0.5
 """No transaction is refused sooner.  A client that gives up sooner on a running one proves nothing."""
 RETRY_S = 0.2
@@ -341,7 +339,7 @@ class Admission(TransactionSlots):
         self._adapt(lag_s, list(counted.values()))
         self.admit_next()
         if self.is_refusing:
-            self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), ANSWER_S_MAX))
+            self._refuse(now - min(max(STALE_PART * patience_s, REFUSAL_S_MIN), ANSWER_S_MAX))
 
     def note_failure(self, session: SessionState) -> None:
         """Record that a statement has failed, so that the end of its wait is no progress."""
