@@ -28,8 +28,8 @@ from typing import NamedTuple, assert_never
 
 SLOTS, SLOTS_LAGGING, SLOTS_MIN = 32, 16, 4
 """Slots at the start; the fewest to which lag reduces them; the fewest while clients give up."""
-FALL, RISE, DECAY = 0.93, 1.02, 0.998
-"""Factors of the number of slots at each sweep.  Unused slots decay slowly, so that the next burst finds them."""
+FALL, RISE = 0.93, 1.02
+"""Factors of the number of slots at each sweep.  Unused slots go as slowly as needed ones come."""
 AGE_PART = 0.25
 """The target for the median age of admitted work, as a part of the clients' patience."""
 LAG_SAFE_S, LAG_UNSAFE_S = 0.5, 0.75
@@ -223,7 +223,7 @@ def _follow_demand(load: Load, rise: float) -> float:
     if load.slots < SLOTS:
         return min(load.slots * rise, SLOTS)
     if len(load.running) < load.slots / 2:
-        return max(load.slots * DECAY, SLOTS)
+        return max(load.slots / RISE, SLOTS)
     return load.slots
 
 
