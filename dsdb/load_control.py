@@ -32,8 +32,8 @@ FALL, RISE = 0.93, 1.02
 """Factors of the number of slots at each sweep.  Unused slots go as slowly as needed ones come."""
 AGE_PART = 0.25
 """The target for the median age of admitted work, as a part of the clients' patience."""
-LAG_SAFE_S, LAG_UNSAFE_S = 0.5, 0.75
-"""Lags of an event loop below which the slots may grow, and above which they must fall.  A store's support lasts for the second."""
+LAG_SAFE_S = 0.5
+"""The slots may grow below this lag of an event loop, and must fall above it.  A store's support lasts for half as long again."""
 RISE_MAX = 4.0
 """The factor while nobody gives up, as far as the lag stays safe."""
 RISE_FAR_BELOW, FAR_BELOW = 1.1, 4
@@ -175,7 +175,7 @@ def _work_state_of(load: Load) -> WorkState:
 def _state_of(load: Load) -> LoadState:
     if load.limits_transactions:
         return LoadState.SLOW_TRANSACTIONS
-    if load.lasting_lag_s > LAG_UNSAFE_S:
+    if load.lasting_lag_s > LAG_SAFE_S:
         return LoadState.LAGGING
     return LoadState.SLOW_STATEMENTS if load.patience_s else LoadState.OPEN
 
@@ -206,7 +206,7 @@ def _keep_transactions_short(load: Load) -> float:
 
 def _reduce_lag(load: Load) -> float:
     used = min(load.slots, len(load.running))
-    return max(used * LAG_UNSAFE_S / load.lasting_lag_s, min(load.slots, SLOTS_LAGGING))
+    return max(used * LAG_SAFE_S / load.lasting_lag_s, min(load.slots, SLOTS_LAGGING))
 
 
 def _keep_statements_short(load: Load) -> float:

@@ -16,7 +16,7 @@ CASES = {
     "patient clients get slots quickly": (FULL, LoadState.OPEN, 400),
     "but no more than keep the lag safe": (FULL._replace(last_lag_s=0.25), LoadState.OPEN, 200),
     "a single stall takes none away": (FULL._replace(last_lag_s=3.0), LoadState.OPEN, 100),
-    "a lasting lag does": (FULL._replace(last_lag_s=1.5, lasting_lag_s=1.5), LoadState.LAGGING, 50),
+    "a lasting lag does": (FULL._replace(last_lag_s=1.0, lasting_lag_s=1.0), LoadState.LAGGING, 50),
     "and leaves sixteen": (FULL._replace(last_lag_s=60.0, lasting_lag_s=60.0), LoadState.LAGGING, 16),
     "slow statements": (IMPATIENT._replace(running=running(100, statement_s=0.6)), LoadState.SLOW_STATEMENTS, 93),
     "long transactions of quick statements": (IMPATIENT._replace(running=running(100, transaction_s=1.9)), LoadState.SLOW_STATEMENTS, 110),

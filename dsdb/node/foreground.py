@@ -22,7 +22,7 @@ from dsdb.env.beats import BEAT_S, beat_after, sleep_until
 from dsdb.env.processor import Processor
 from dsdb.env.traffic import SMOOTHED_BEATS, ForegroundReport
 from dsdb.kv.ids import NodeId
-from dsdb.load_control import FALL, LAG_HIGH_S, LAG_UNSAFE_S
+from dsdb.load_control import FALL, LAG_HIGH_S, LAG_SAFE_S
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import CURRENT
@@ -41,7 +41,7 @@ QUEUE_MIN = 2.5
 """That limit does not apply while so many short statements run at a time, on average."""
 SAME_RATE = 0.7
 """A queue does not count while the rate is within this factor of the last one without a queue: long work only delays a light load."""
-LAG_REPORTED_S_MAX = LAG_UNSAFE_S / FALL
+LAG_REPORTED_S_MAX = LAG_SAFE_S / FALL
 """A report stands for many sweeps of a gateway, each of which reduces its slots by the excess.  So they fall at the usual rate."""
 
 
@@ -149,7 +149,7 @@ class Foreground:
         self._last = report
         self._traffic.hear(self._node_id, report)
         state = tuple(map(bool, astuple(report)))
-        is_known = self._beats_left > 0 and state == self._standing and report.lag_s <= LAG_UNSAFE_S
+        is_known = self._beats_left > 0 and state == self._standing and report.lag_s <= LAG_SAFE_S
         self._standing, self._beats_left = state, self._beats_left - 1 if is_known else STANDING_BEATS
         report = replace(report, stands_for=self._beats_left)
         for entry in () if is_known else self._directory.entries():
