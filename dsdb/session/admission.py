@@ -38,12 +38,13 @@ from dsdb.timeline import Purpose
 
 RESERVED_SLOTS = 8
 """Further slots for administrators.  They are limited, because applications connect as superusers too."""
-LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
-"""Weight and limit of one sample in the average lag, so that a single stall changes nothing."""
+LAG_SAMPLE_S_MAX = 0.15
+"""Limit of one sample in the average lag, so that a single stall changes nothing."""
 
 # The transactions that take a slot.
 STALLED_LAGS = 10
-"""A statement is long, or blocked by a lock or a failed range, once it has run for STALLED_S plus so many lags."""
+"""A statement is long, or blocked by a lock or a failed range, once it has run for STALLED_S plus so many lags.  The average
+lag covers as many sweeps."""
 ANSWER_S_MAX = 2.0
 """The queue moves within this time.  Older transactions lose their slots (in an overload only after the clients' patience), and
 refusals come no later."""
@@ -348,7 +349,7 @@ class Admission(TransactionSlots):
     def _adapt(self, lag_s: float, running: list[Running]) -> None:
         remote_lag_s = self.remote_lag_s(len(running) // 4 + 1)
         lasting_lag_s, self._last_lag_s = max(min(lag_s, self._last_lag_s), remote_lag_s), lag_s
-        self._lag_s += LAG_WEIGHT * (min(lag_s, LAG_SAMPLE_S_MAX) - self._lag_s)
+        self._lag_s += (min(lag_s, LAG_SAMPLE_S_MAX) - self._lag_s) / STALLED_LAGS
         average_lag_s = max(self._lag_s, min(remote_lag_s, LAG_SAMPLE_S_MAX))
         self.stalled_s = STALLED_S + STALLED_LAGS * average_lag_s
         if self._fixed_limit:
