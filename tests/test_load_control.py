@@ -1,5 +1,9 @@
 """The states, the slots, the share of long work and its rests that follow from measurements."""
 
+import ast
+import importlib
+import inspect
+
 import pytest
 
 from dsdb.load_control import Load, LoadState, Pacing, Running, Usage, WorkState, decide, rest_s
@@ -73,3 +77,24 @@ REST_CASES = {
 def test_the_rest_after_a_step_of_a_tenth_of_a_second(name: str) -> None:
     load, pacing, seconds = REST_CASES[name]
     assert rest_s(load, pacing, 0.1) == pytest.approx(seconds)
+
+
+MODULES = (
+    *("dsdb.load_control", "dsdb.session.admission", "dsdb.session.overload"),
+    *("dsdb.scheduler", "dsdb.env.traffic", "dsdb.node.foreground", "dsdb.session.backlog", "dsdb.store.raft_loop.apply_pacing"),
+)
+CONSTANTS = 55
+"""The number may only shrink."""
+
+
+def constants_of(module_name: str) -> list[str]:
+    """Return the public numbers and pacings that a module defines, including those that it derives from others."""
+    module = importlib.import_module(module_name)
+    assignments = [node for node in ast.parse(inspect.getsource(module)).body if isinstance(node, (ast.Assign, ast.AnnAssign))]
+    names = [node.id for each in assignments for node in ast.walk(each) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)]
+    return [name for name in names if not name.startswith("_") and type(getattr(module, name, None)) in (int, float, Pacing)]
+
+
+def test_admission_and_pacing_get_no_further_constant() -> None:
+    constants = [name for module in MODULES for name in constants_of(module)]
+    assert len(constants) == CONSTANTS, constants
