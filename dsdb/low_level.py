@@ -24,7 +24,6 @@ class Optimisation(StrEnum):
     """The values are the names in the variable."""
 
     POLLER = auto()
-    FAST_WAKEUPS = auto()
     THREAD_GATE = auto()
     THREAD_INTERRUPTS = auto()
     INCREMENTAL_GC = auto()

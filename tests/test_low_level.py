@@ -135,7 +135,7 @@ def test_a_node_uses_the_optimisations_by_default(tmp_path, monkeypatch, noted):
     with Cluster(tmp_path, nodes=1, options=["--processes", "1"]) as cluster, dsdb.connect(cluster.dsdb_url, autocommit=True) as connection:
         fill_and_query(connection)
     of_python = {"PyThreadState_EnterTracing", "PyThreadState_SetAsyncExc", "PyObject_GC_UnTrack"}
-    assert noted() >= {*of_python, "eventfd", "eventfd_write", "mallopt", "sync_file_range", "_register_source"}
+    assert noted() >= {*of_python, "eventfd", "mallopt", "sync_file_range", "_register_source"}
 
 
 @pytest.mark.long

@@ -74,9 +74,9 @@ def _connect(stack: ExitStack, node: NodeProcess) -> psycopg.Connection:
     return stack.enter_context(psycopg.connect(url_of(node), autocommit=True))
 
 
-def _transactions(stack: ExitStack, node: NodeProcess, load: Load, *, clients: int, count: int) -> Batch:
+def _transactions(stack: ExitStack, node: NodeProcess, load: Load, *, count: int) -> Batch:
     """Return batches that give the node's processor time for a transaction, in ms.  The clients of both sides draw the same ones."""
-    running = stack.enter_context(closing(Clients(load, [url_of(node)] * clients)))
+    running = stack.enter_context(closing(Clients(load, [url_of(node)])))
     running.run_count(load.warm_up)
 
     def batch() -> float:
@@ -98,13 +98,7 @@ def _repeated(text: str, draw: Callable[[random.Random], int], warm_up: int) -> 
 
 def reads_by_key(stack: ExitStack, disabled: str) -> Batch:
     load = _repeated("SELECT v FROM t WHERE k = $1", lambda chance: chance.randint(1, 200), 1_000)
-    return _transactions(stack, _start_node(stack, disabled, *TABLE), load, clients=1, count=200)
-
-
-def concurrent_inserts(stack: ExitStack, disabled: str) -> Batch:
-    keys = itertools.count(ROWS + 1)
-    load = _repeated("INSERT INTO t VALUES ($1, 0)", lambda _: next(keys), 500)
-    return _transactions(stack, _start_node(stack, disabled, TABLE[0]), load, clients=16, count=200)
+    return _transactions(stack, _start_node(stack, disabled, *TABLE), load, count=200)
 
 
 def writes_beside_a_computation(stack: ExitStack, disabled: str) -> Batch:
@@ -154,7 +148,7 @@ def tpcc_transactions(stack: ExitStack, disabled: str) -> Batch:
     load = tpcc(warehouses=2, scale=0.02)._replace(warm_up=300)
     script = f"ALTER DATABASE defaultdb {POSTGRES_MODE}", *load.set_up, "ANALYZE"
     node = _start_node(stack, disabled, *script, launcher=(sys.executable, "-c", FREQUENT_PASSES))
-    batch = _transactions(stack, node, load, clients=1, count=10)
+    batch = _transactions(stack, node, load, count=10)
     if not disabled and "AnonHugePages: 0 kB" in " ".join(Path(f"/proc/{node.pid}/smaps_rollup").read_text().split()):
         print("the node has got no huge pages on this system", file=sys.stderr)
     return batch
@@ -179,7 +173,7 @@ def memory_after_a_burst(stack: ExitStack, disabled: str) -> Batch:
 def small_queries_in_duckdb(stack: ExitStack, disabled: str) -> Batch:
     node = _start_node(stack, disabled, *TABLE, "ALTER DATABASE defaultdb SET executor = engine")
     load = _repeated("SELECT v % 10, count(*), sum(k) FROM t WHERE v > $1 GROUP BY 1 ORDER BY 1", lambda chance: chance.randrange(10), 50)
-    return _transactions(stack, node, load, clients=1, count=10)
+    return _transactions(stack, node, load, count=10)
 
 
 def the_first_row(_: ExitStack, disabled: str) -> Batch:
@@ -211,8 +205,7 @@ def _in_process(function: Callable[[], object], stack: ExitStack, disabled: str)
 
 CASES: dict[str, Case] = {
     Optimisation.POLLER: Case("processor ms of a read by key", reads_by_key, 60),
-    Optimisation.FAST_WAKEUPS: Case("processor ms of an insert, with 16 clients", concurrent_inserts, 60),
-    Optimisation.THREAD_GATE: Case("median ms of an insert beside a computation", writes_beside_a_computation, 8),
+    Optimisation.THREAD_GATE: Case("median ms of an insert beside a computation", writes_beside_a_computation, 20),
     Optimisation.THREAD_INTERRUPTS: Case("processor ms of a computation that is cancelled after 100 ms", a_cancelled_computation, 6),
     Optimisation.INCREMENTAL_GC: Case("processor ms of the longest pause of a pass", partial(_in_process, programs.collections), 6),
     Optimisation.HUGE_PAGES: Case("processor ms of a transaction of TPC-C", tpcc_transactions, 80),

@@ -19,9 +19,7 @@ Invariants:
 """
 
 import contextlib
-import ctypes
 import errno
-import functools
 import heapq
 import itertools
 import logging
@@ -43,7 +41,7 @@ from trio.lowlevel import current_task, reschedule
 
 from dsdb.env.pending import WAKING, Pending, wait_message
 from dsdb.env.thread_gate import ThreadGate
-from dsdb.low_level import Optimisation, is_allowed, is_usable
+from dsdb.low_level import Optimisation, is_allowed
 from dsdb.scheduler import CURRENT, Scheduler
 
 log = logging.getLogger("dsdb.env")
@@ -115,19 +113,6 @@ def install_poller() -> "Poller | None":
 def current_poller() -> "Poller | None":
     """Return the poller of the current event loop, if it has one."""
     return _CURRENT.poller
-
-
-@functools.cache
-def _event_writer() -> Callable[[int, int], int]:
-    """Return the C library's `eventfd_write`, which keeps the GIL, or else a function that only reports a failure.
-
-    `os.eventfd_write` releases the GIL.  The loop then takes it, and the thread must wait for it before it can wait for its next job.
-    """
-    library = ctypes.PyDLL(None)
-    if not is_usable(Optimisation.FAST_WAKEUPS, lambda: library.eventfd_write):
-        return lambda file, count: -1
-    library.eventfd_write.argtypes = (ctypes.c_int, ctypes.c_uint64)
-    return library.eventfd_write
 
 
 def stream_error(error: OSError) -> Exception:
@@ -233,17 +218,15 @@ class Poller:
         """By which threads wake the loop.  Each write is an edge, so it is never read."""
         if sys.platform == "linux" and hasattr(os, "eventfd"):
             self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-            self._write_event = _event_writer()
             epoll.register(self._event_file, _IN | _EDGES)
 
     def thread_entry(self) -> Callable[[Callable[[], None]], None]:
-        """Return a `call_soon` for other threads, which must end before the loop.  Trio's releases the GIL, and needs a task switch."""
+        """Return a `call_soon` for other threads, which must end before the loop.  Trio's needs a task switch."""
         return self._call_from_thread if self._event_file >= 0 else trio.lowlevel.current_trio_token().run_sync_soon
 
     def _call_from_thread(self, call: Callable[[], None]) -> None:
         self._from_threads.append(call)
-        if self._write_event(self._event_file, 1) != 0:
-            os.write(self._event_file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
+        os.write(self._event_file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
 
     def send_now(self) -> None:
         """Send all buffered bytes.  Call it before anything that blocks the loop."""
