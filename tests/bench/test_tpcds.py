@@ -34,7 +34,7 @@ def test_only_ties_may_differ(found: list[Row], is_right: bool) -> None:
 
 
 def test_a_quotient_is_compared_with_a_double() -> None:
-    third = Answer([(1 / 3,)], [(1 / 3,)], 0.0)
+    third = Answer([(1 / 3,)], [(1 / 3,)])
     assert third.difference([(Decimal("0.33333333333333333333"),)]) is None
     assert third.difference([(Decimal("0.33334333333333333333"),)]) is not None
 
