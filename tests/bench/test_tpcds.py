@@ -49,6 +49,7 @@ def test_the_first_statement_under_each_heading_is_the_query() -> None:
     assert parse_fixture(text) == {"1": "SELECT 1", "2": "SELECT\n2"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("suite", "scale", "queries"), [("events", "0.002", 11), ("joins", "0.0005", 6)])
 def test_a_suite_runs_and_a_copy_of_its_store_runs_without_a_load(tmp_path: Path, suite: str, scale: str, queries: int) -> None:
     def run(*options: str | Path) -> subprocess.CompletedProcess[str]:

@@ -64,6 +64,7 @@ def test_script_at_a_node_with_all_rows(path: pathlib.Path) -> None:
     assert trio.run(_replay, text, True) == text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("path", [path for path in SCRIPTS if path.stem not in WITHOUT_GRAPHS], ids=lambda path: path.stem)
 def test_script_as_graphs_of_stages(path: pathlib.Path, way: str, monkeypatch: pytest.MonkeyPatch) -> None:

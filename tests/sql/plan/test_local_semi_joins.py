@@ -88,6 +88,7 @@ def _nested(chance: random.Random, depth: int, shared: list[str]) -> str:
     )
 
 
+@pytest.mark.long
 def test_keys_that_pass_into_nested_queries_change_no_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     chance, queries = random.Random(1), list[str]()
     for _ in range(150):
