@@ -73,7 +73,7 @@ class Foreground:
         """What is left of STANDING_BEATS; 0 without steady traffic."""
         self._last = ForegroundReport()
         self._standing: tuple[bool, ...] = ()
-        """Which fields of the last report that was sent were set, …"""
+        """Which fields of the last report that was sent were set, whether its lag was unsafe, …"""
         self._beats_left = 0
         """… and for how many more beats it stands."""
 
@@ -148,7 +148,7 @@ class Foreground:
     def _send(self, report: ForegroundReport) -> None:
         self._last = report
         self._traffic.hear(self._node_id, report)
-        state = tuple(map(bool, astuple(report)))
+        state = (*map(bool, astuple(report)), report.lag_s > LAG_SAFE_S)
         is_known = self._beats_left > 0 and state == self._standing and report.lag_s <= LAG_SAFE_S
         self._standing, self._beats_left = state, self._beats_left - 1 if is_known else STANDING_BEATS
         report = replace(report, stands_for=self._beats_left)

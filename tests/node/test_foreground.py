@@ -210,3 +210,15 @@ def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing()
         assert traffic.share == 1
 
     simulate(body)
+
+
+def test_other_nodes_hear_at_once_that_a_lag_is_safe_again() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        reporter = foreground.Foreground(one.parts, lambda: ProcessorTimes(0.0, 0.0))
+        for lag_s in (foreground.LAG_REPORTED_S_MAX, 0.1):
+            reporter._send(ForegroundReport(True, 25, lag_s=lag_s))
+            await trio.sleep(BEAT_S / 2)
+            assert list(two.parts.tasks.traffic.lags().values()) == [lag_s]
+
+    simulate(body)
