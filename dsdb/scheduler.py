@@ -14,7 +14,7 @@ It also rests while clients have a backlog.
 
 Invariants:
 - Long work begins a slice only if nothing else is ready, or if it would else get less than SHARE_MIN of the loop's time.
-- Unless a node is full, the loop never sleeps while long work waits.
+- Unless a node is full or clients are behind, the loop never sleeps while long work waits.
 - Long work gets its slices in the order of its arrival, so all of it ends.
 - While a statement waits for a lock, nothing rests, and long work gets SHARE_AWAITED.  Urgent turns never wait for an idle loop.
 - Without a poller, as in most simulations, a turn is one checkpoint.  So no real clock decides anything there.
@@ -42,7 +42,7 @@ SLICE_S = 0.001
 """A task may keep the loop for so long, and then until its next turn."""
 FREE_SLICES = 32
 """Work is short until it has had so many slices.  They are counted, so that an overloaded node makes no statement long.  Only beside
-other sessions, and in the state FREE, a slice that overruns counts by its processor time."""
+other sessions that leave time, a slice that overruns counts by its processor time."""
 FORGOTTEN_SLICES_PER_S = 50.0
 """The account of a task that is no statement forgets slices at this rate.  So a task that does a little now and then stays short."""
 STEP_MAX_S = 0.2
@@ -177,9 +177,9 @@ class Scheduler:
         self._rests_end = trio.Event()
 
     def adapt(self, state: WorkState = WorkState.FREE, *, is_steady: bool = False, has_company: bool = False) -> None:
-        """Take the state of the cluster, and whether its statements are steady and come from several sessions."""
+        """Take the state of the cluster, and whether its statements are steady, and come from several sessions but fill no node."""
         was_resting, self._is_steady = self.share < 1, is_steady
-        self._times_slices = has_company and state is WorkState.FREE
+        self._times_slices = has_company and state.share == 1
         self.share, self._share_min = state.share, state.share_min
         if was_resting and self.share == 1:
             self._rests_end.set()

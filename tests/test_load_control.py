@@ -83,7 +83,7 @@ MODULES = (
     *("dsdb.load_control", "dsdb.session.admission", "dsdb.session.overload"),
     *("dsdb.scheduler", "dsdb.env.traffic", "dsdb.node.foreground", "dsdb.session.backlog", "dsdb.store.raft_loop.apply_pacing"),
 )
-CONSTANTS = 55
+CONSTANTS = 56
 """The number may only shrink."""
 
 

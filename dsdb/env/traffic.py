@@ -73,7 +73,7 @@ class Traffic:
         self.active_at = clock.now()
         """When some gateway was last known to run statements."""
         self._rested_s = 0.0
-        """Sum of the times in `rest`."""
+        """Sum of the rests of work that has a share of its own."""
         self._reports: dict[int, tuple[float, ForegroundReport]] = {}
         """The latest report of each node, and until when it counts."""
 
@@ -126,7 +126,7 @@ class Traffic:
         state = decide(self._load).work
         self.gates_writers = self.has_company and state is not WorkState.FULL
         self.heeds_backlogs = self.has_long and self.has_company and state in (WorkState.FREE, WorkState.BEHIND)
-        self.scheduler.adapt(state, is_steady=self.is_steady, has_company=self.has_company)
+        self.scheduler.adapt(state, is_steady=self.is_steady, has_company=self.has_company and not self._load.is_full)
 
     async def rest(self, pacing: Pacing, step_s: float = 0.0) -> None:
         """Rest between two steps of long work, for as long as the load demands.  step_s: the time of the last one.
@@ -142,4 +142,5 @@ class Traffic:
             else:
                 await sleep_until(began + pause_s)
             rested_s += pause_s
-            self._rested_s += trio.current_time() - began
+            if pacing.share < 1:
+                self._rested_s += trio.current_time() - began

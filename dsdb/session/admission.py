@@ -60,7 +60,9 @@ REFUSAL_S_MIN = 0.5
 RETRY_S = 0.2
 """A session that returns so soon after a wait in vain has not backed off."""
 CANDIDATES_MAX = 64
-"""One decision looks at so many tenants or waiting transactions, and one sweep refuses so many.  That bounds the cost of a long queue."""
+"""One decision looks at so many waiting transactions, and one sweep refuses so many.  That bounds the cost of a long queue."""
+TENANTS_COMPARED = 16
+"""A free slot goes to one of so many tenants whose turn is next."""
 
 _CHARS_MAX = 4096
 _COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*|(?!))*+"
@@ -273,7 +275,9 @@ class Admission(TransactionSlots):
         stale_at = trio.current_time() - STALE_PART * overload.patience_s
         fresh = (each for each in queues if self._has_patient_client(each) or next(reversed(queues[each].values())).since > stale_at)
         databases, roles = Counter([each.database for each in self.slots]), Counter([each.login_user for each in self.slots])
-        return min(islice(fresh, CANDIDATES_MAX), key=lambda each: (databases[each.database], roles[each.role]), default=next(iter(queues)))
+        return min(
+            islice(fresh, TENANTS_COMPARED), key=lambda each: (databases[each.database], roles[each.role]), default=next(iter(queues))
+        )
 
     def note_given_up(self, session: SessionState, waited_s: float, statement_s: float) -> None:
         """Record that a client no longer waits for its transaction.  That is evidence only if a crowd has delayed it.

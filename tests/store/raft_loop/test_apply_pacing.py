@@ -6,6 +6,7 @@ import trio
 from dsdb.env.clock import SystemClock
 from dsdb.env.poller import install_poller
 from dsdb.env.traffic import ForegroundReport, Traffic
+from dsdb.scheduler import CURRENT
 from dsdb.store.raft_loop.apply_pacing import ApplyPacing
 
 
@@ -22,6 +23,7 @@ def test_each_range_gets_one_large_entry_at_a_time_unless_its_session_is_alone()
             if len(applied) == 7:
                 ended.set()
 
+        traffic.scheduler = CURRENT.scheduler  # without one, nothing rests between the entries
         pacing = ApplyPacing(traffic, apply)
         traffic.hear(1, ForegroundReport(True, 25, is_alone=True))
         apply(1)
