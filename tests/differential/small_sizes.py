@@ -26,7 +26,7 @@ from dsdb.flow import fragment, local_scan, scanning, task
 from dsdb.node import parts
 from dsdb.sql.ddl.tables import table_change
 from dsdb.sql.duckdb.runtime import query_runner
-from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans, scaled_scans
+from dsdb.sql.execute.duckdb_queries import key_transfer, local_scans, scaled_scans, select
 from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.execute.writes import mutate, trigger_batches
 from dsdb.sql.plan import strategy
@@ -135,6 +135,8 @@ def small_sizes(seed: int = 1) -> Iterator[None]:
             (scans, "BATCHED_ROWS_MAX", 2),
             (planned_scans, "INTERSECTION_COST", -planned_scans.SPAN_COST),
             (planned_scans, "INTERSECTED_ENTRY_COST", 0.001),
+            (select, "NUMBERED_ROWS_MIN", 3),
+            (select, "NUMBERED_SHARE_MAX", 1e9),
             (late_materialisation, "ROWS_MIN", 1),
             (late_materialisation, "LOOKUP_ROWS", 1),
             (late_materialisation, "SPARED_COLUMNS_MIN", 0),

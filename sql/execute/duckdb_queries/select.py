@@ -36,10 +36,11 @@ from dsdb.sql.execute.duckdb_queries.leaves import Gathering
 from dsdb.sql.execute.duckdb_queries.local_scans import read_scans
 from dsdb.sql.execute.duckdb_queries.query_inputs import ChangeInputs
 from dsdb.sql.execute.duckdb_queries.scaled_scans import with_scaled_scans
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import ColumnRef
 from dsdb.sql.plan.duckdb_plans.select import GivenInput, LeafPlan, SelectPlan, streamed_changes
 from dsdb.sql.plan.estimates.estimate import nothing_known
-from dsdb.sql.plan.estimates.selectivity import StatisticsOf
+from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst
 from dsdb.sql.plan.runs.stages import gateway_sql, leaf_schema, local_sql, scan_name
@@ -70,6 +71,10 @@ _VALUE_ERRORS = ("21", "22")
 """The classes of SQLSTATEs that a row causes."""
 STREAMED_BATCH_ROWS = 16_384
 """Rows of a batch of a result that the gateway computed."""
+NUMBERED_ROWS_MIN, NUMBERED_SHARE_MAX = 100_000, 0.02
+"""The texts of a scan with so many rows stay out of DuckDB, if the result has at most this share of them (`numbered_values`).
+DuckDB converts a text in about 10 ns, and taking one for the result costs 150 ns or more."""
+_TEXTS = (pa.string(), pa.binary())
 
 _Computed: TypeAlias = RunLocally | RunGraph | GatherLeaves
 VirtualRows: TypeAlias = Callable[[TableDescriptor, Sequence[int]], Awaitable[Sequence[Row]]]
@@ -192,7 +197,9 @@ class QueryRun(msgspec.Struct, eq=False):
         schema = arrow_schema(plan.columns)
         arrays = [encoded.result(place, array) for place, array in enumerate(table.columns)]
         if numbered and numbered.places:
-            return numbered.batches(tied(pa.table(arrays, schema.names), table), schema), table.num_rows
+            numbers = tied(pa.table(arrays, schema.names), table)
+            batches = numbered.batches(numbers, schema) if numbered.has_long_values else batches_of(await numbered.table(numbers, schema))
+            return batches, table.num_rows
         return batches_of(tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)), table.num_rows
 
     async def _run_measured(
@@ -210,16 +217,18 @@ class QueryRun(msgspec.Struct, eq=False):
     async def _run_query(
         self, strategy: _Computed, inputs: Mapping[str, pa.Table], encoded: EncodedScans
     ) -> "tuple[pa.Table, NumberedValues | None]":
-        """Run the gateway's query over its inputs.  If these have long values, the result may have numbers for them."""
+        """Run the gateway's query over its inputs.  If these have long values or many texts, the result may have numbers for them."""
         plan = strategy.plan if isinstance(strategy, GatherLeaves) else strategy.printed
         printed = (
             partial(local_sql, scanned=encoded.tables, selected=SELECTED) if isinstance(strategy, RunLocally) else partial(gateway_sql)
         )
-        if not (candidates := _maybe_long(inputs, self.duckdb.long_bytes_max)):
+        candidates = _maybe_long(inputs, self.duckdb.long_bytes_max)
+        texts = _late_texts(strategy.plan, inputs, self.statistics_of) if isinstance(strategy, RunLocally) else []
+        if not candidates and not texts:
             return await _run(self.duckdb, partial(printed, plan, self.parameters, encoded=tuple(encoded.texts)), inputs), None
 
         async def run(numbered: NumberedValues, names: Sequence[str]) -> tuple[pa.Table, NumberedValues]:
-            await numbered.number(names)
+            await numbered.number(names, texts)
             places = (*encoded.texts, *numbered.places)
             return await _run(self.duckdb, partial(printed, numbered.plan, self.parameters, encoded=places), numbered.inputs), numbered
 
@@ -278,6 +287,20 @@ def _maybe_long(inputs: Mapping[str, pa.Table], bytes_max: int) -> list[str]:
         for name, length in mean_lengths(table).items()
         if length * (rows_max if length >= WIDE_BYTES else len(table)) >= bytes_max
     ]
+
+
+def _late_texts(plan: SelectPlan, scans: Mapping[str, pa.Table], statistics_of: StatisticsOf) -> list[str]:
+    """Return the columns of texts or bytes that few rows of a large scan need, and that its conditions do not read."""
+    found: list[str] = []
+    for leaf in plan.leaves:
+        if len(table := scans[scan_name(leaf)]) < NUMBERED_ROWS_MIN:
+            continue
+        # If the planner takes the table for smaller than it is, it also expects too few rows.
+        assumed = ROWS_DEFAULT if (known := statistics_of(leaf.table)) is None else max(known.rows, 1)
+        if plan.expected_rows <= NUMBERED_SHARE_MAX * min(len(table), assumed):
+            tested = column_names(leaf.filters)
+            found += [name for name in leaf.shipped if name not in tested and table.schema.field(name).type in _TEXTS]
+    return found
 
 
 def _as_result(arrays: list[pa.Array | pa.ChunkedArray], schema: pa.Schema) -> list[pa.Array | pa.ChunkedArray]:

@@ -19,6 +19,7 @@ Invariants:
 Not here: binding (`dsdb.sql.bind.queries`); how a plan runs with given values (`strategy`).
 """
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
@@ -157,6 +158,8 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     limit: Scalar | None = None
     offset: Scalar | None = None
     in_key_order: bool = False
+    expected_rows: float = math.inf
+    """Of the result, if the planner has estimated them."""
     plain: "SelectPlan | None" = None
     """The same query with leaves that only scan and filter, for a local run or a graph of stages.  None: this plan is that already."""
     texts: dict[str, str] = {}
@@ -174,7 +177,7 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, leaves=tuple(map(change, self.leaves)), plain=plain, texts=texts, memos={})
 
 
-def plan_select(query: WholeQuery) -> SelectPlan:
+def plan_select(query: WholeQuery, expected_rows: float = math.inf) -> SelectPlan:
     """Plan the stages of a bound query.  This changes its sources."""
     tree, sources = with_groups(query.tree, query.sources)
     tree, columns = rewrite_for_duckdb(tree), query.columns
@@ -183,21 +186,21 @@ def plan_select(query: WholeQuery) -> SelectPlan:
     at_leaves = [source for source in sources if source.is_stored]
     if catalog_calls(tree):
         # Only the gateway knows the session, so the leaves compute nothing of this query.
-        return _gather_plan(sources, at_leaves, columns, SplitQuery(tree))
+        return _gather_plan(sources, at_leaves, columns, SplitQuery(tree), expected_rows)
     if isinstance(tree, Select) and len(sources) == 1 and _streams(tree, sources[0]):
         leaf = _leaf(sources[0], column_names(tree.values), tree.outputs, in_key_order=bool(tree.order))
         return SelectPlan(
             columns=columns, leaves=(leaf,), gateway=None, limit=tree.limit, offset=tree.offset, in_key_order=bool(tree.order)
         )
-    plain = _gather_plan(sources, at_leaves, columns, SplitQuery(tree))
+    plain = _gather_plan(sources, at_leaves, columns, SplitQuery(tree), expected_rows)
     parts = split(tree, at_leaves)
     if not parts.partials and not parts.tails:
         return plain
-    return msgspec.structs.replace(_gather_plan(sources, at_leaves, columns, parts), plain=plain)
+    return msgspec.structs.replace(_gather_plan(sources, at_leaves, columns, parts, expected_rows), plain=plain)
 
 
 def _gather_plan(
-    sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], columns: tuple[ResultColumn, ...], parts: SplitQuery
+    sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], columns: tuple[ResultColumn, ...], parts: SplitQuery, rows: float
 ) -> SelectPlan:
     """Plan a query over gathered leaves."""
     tree = parts.gateway
@@ -211,6 +214,7 @@ def _gather_plan(
         given=tuple(_given_input(source, used) for source in sources if is_given(source.table)),
         changes=tuple(_changes_input(source, used) for source in sources if isinstance(source, ChangesSource)),
         edges=key_edges(tree, {name: source.input_name for source in at_leaves for name in source.positions}),
+        expected_rows=rows,
     )
 
 

@@ -67,12 +67,13 @@ _EARLY_KINDS = (Kind.BOOL, Kind.INT, Kind.FLOAT, Kind.TEXT, Kind.BYTES)
 class PassedColumn(NamedTuple):
     """sources: the columns of inputs that have its values; places: its positions in the result.
 
-    is_compared: the query sorts by the bytes of its values, or looks for equal ones.
+    is_compared: the query sorts by the bytes of its values, or looks for equal ones.  is_read: an expression needs its values.
     """
 
     sources: list[str]
     places: list[int]
     is_compared: bool
+    is_read: bool
 
 
 def number_name(source: str) -> str:
@@ -91,7 +92,7 @@ def passed_columns(query: Query, wanted: Iterable[str]) -> list[PassedColumn]:
         sources, read = names & uses.sources, names & uses.read
         if names.isdisjoint(uses.fixed) and read <= sources - uses.hidden:
             places = [at for at, name in enumerate(query.columns) if name in names]
-            found.append(PassedColumn(sorted(sources), places, not names.isdisjoint(uses.compared)))
+            found.append(PassedColumn(sorted(sources), places, not names.isdisjoint(uses.compared), bool(read)))
     return found
 
 

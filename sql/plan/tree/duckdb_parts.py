@@ -146,7 +146,7 @@ def duckdb_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequen
         columns=names,
         estimate=estimate,
         results=tuple(columns),
-        stages=_LateStages(partial(_stages, query, scope, tuple(columns), index_ids)),
+        stages=_LateStages(partial(_stages, query, scope, tuple(columns), index_ids, estimate)),
         is_correlated=scope.count > planning.parameter_count,
         searches=tuple(searches),
     )
@@ -206,7 +206,7 @@ def duckdb_step(source: Operator, outputs: Mapping[str, Scalar], scope: Scope, g
     return DuckdbStep(columns=step.columns, estimate=step.estimate, source=rows, inputs=inputs, stages=step.stages)
 
 
-def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index_ids: Mapping[str, int]) -> SelectPlan:
+def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index_ids: Mapping[str, int], estimate: Estimate) -> SelectPlan:
     def passed(node: Scalar) -> Scalar | None:
         return parameter(scope.outer[node.name], node.type) if isinstance(node, ColumnRef) and node.name in scope.outer else None
 
@@ -220,7 +220,7 @@ def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index
         # Conditions that an outer plan has added can narrow the spans of the only table.
         table = [source for source in sources if source.input_name == tree.first.name and source.is_stored]
         tree = replace(tree, where=conjunction(push_down(conjuncts_of(tree.where), table)))
-    return plan_select(WholeQuery(tree=tree, columns=columns, sources=tuple(sources)))
+    return plan_select(WholeQuery(tree=tree, columns=columns, sources=tuple(sources)), math.inf if estimate is UNKNOWN else estimate.rows)
 
 
 def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Scope) -> Operator:

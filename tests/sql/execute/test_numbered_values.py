@@ -1,7 +1,8 @@
-"""Queries give the same rows if DuckDB gets numbers in place of their long values."""
+"""Queries give the same rows if DuckDB gets numbers in place of their long values, or of the texts of large scans."""
 
 from collections.abc import Iterator
 
+import pyarrow as pa
 import pytest
 
 import dsdb
@@ -10,6 +11,7 @@ from dsdb.flow.local_scan import LocalReader
 from dsdb.sql.duckdb.runtime import query_runner
 from dsdb.sql.errors import OutOfMemoryError
 from dsdb.sql.execute.duckdb_queries import numbered_values, select
+from dsdb.sql.execute.duckdb_queries.select import _run
 from dsdb.storage import batch_sizes
 
 NUMBERED = (
@@ -25,6 +27,13 @@ NUMBERED = (
     "SELECT * FROM (SELECT *, lag(doc) OVER w, rank() OVER w r FROM t WINDOW w AS (PARTITION BY k ORDER BY id)) q WHERE r < 3 ORDER BY id",
     "WITH w AS MATERIALIZED (SELECT id, j FROM t) SELECT * FROM w UNION ALL SELECT * FROM w ORDER BY id",
     "SELECT doc, tag FROM t, unnest(tags) tag ORDER BY id, tag",
+)
+PASSED = (
+    "SELECT id, doc, raw, j, amount FROM t ORDER BY k DESC, id LIMIT 7",
+    "SELECT a.doc, b.j FROM t a LEFT JOIN t b ON a.k = b.id AND b.id > 2 ORDER BY a.id",
+    "SELECT doc FROM (SELECT id, doc FROM t WHERE id > 9 UNION ALL SELECT -id, doc FROM t) q ORDER BY id",
+    "SELECT any_value(doc) FROM t WHERE id IN (4, 5, 8) GROUP BY id / 100",
+    "SELECT doc FROM t WHERE k > 9 ORDER BY k",
 )
 COMPUTED = (
     "SELECT id, doc || 'x', j::text, coalesce(doc, 'none') || k, to_jsonb(t), doc LIKE '%z' FROM t ORDER BY k, id LIMIT 20",
@@ -64,12 +73,12 @@ def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.Monke
     async def has(*_: object) -> bool:
         return is_local
 
-    expected, numbered, with_numbers = connection.execute(query).fetchall(), [], numbered_values.with_numbers
+    expected, numbered, batches = connection.execute(query).fetchall(), [], numbered_values.NumberedValues.batches
     monkeypatch.setattr(LocalReader, "has", has)
     monkeypatch.setattr(query_runner, "LONG_PART", 1 << 30)
     monkeypatch.setattr(numbered_values, "WIDE_BYTES", 1)
     monkeypatch.setattr(batch_sizes, "BATCH_BYTES", 10_000)
-    monkeypatch.setattr(numbered_values, "with_numbers", lambda *given: numbered.append(given) or with_numbers(*given))
+    monkeypatch.setattr(numbered_values.NumberedValues, "batches", lambda *given: numbered.append(True) or batches(*given))
     assert connection.execute(query).fetchall() == expected
     assert numbered or query in OTHERS
     if query in COMPUTED:
@@ -77,6 +86,57 @@ def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.Monke
         monkeypatch.setattr(select, "_run", lambda *given: _raise(errors.pop()) if errors else run(*given))
         assert connection.execute(query).fetchall() == expected
         assert not errors
+
+
+@pytest.mark.parametrize("many_rows_min", [1, 1_000])
+def test_row_numbers_change_no_row(connection: Connection, monkeypatch: pytest.MonkeyPatch, many_rows_min: int) -> None:
+    async def read_in_pieces(*given: object) -> dict[str, pa.Table]:
+        return {name: pa.Table.from_batches(rows.to_batches(7), rows.schema) for name, rows in (await read_scans(*given)).items()}
+
+    queries, read_scans = [*NUMBERED, *OTHERS, *PASSED], select.read_scans
+    expected = {query: connection.execute(query).fetchall() for query in queries}
+    monkeypatch.setattr(select, "read_scans", read_in_pieces)
+    monkeypatch.setattr(select, "NUMBERED_ROWS_MIN", 1)
+    monkeypatch.setattr(select, "NUMBERED_SHARE_MAX", 1e9)
+    monkeypatch.setattr(numbered_values, "MANY_ROWS_MIN", many_rows_min)
+    assert {query: connection.execute(query).fetchall() for query in queries} == expected
+
+
+@pytest.mark.parametrize("query", PASSED)
+def test_duckdb_returns_no_text_of_a_large_scan(connection: Connection, monkeypatch: pytest.MonkeyPatch, query: str) -> None:
+    async def run(*given: object) -> pa.Table:
+        results.append(await _run(*given))
+        return results[-1]
+
+    results, planned, with_numbers = [], [], numbered_values.with_numbers
+    monkeypatch.setattr(select, "_run", run)
+    monkeypatch.setattr(select, "NUMBERED_ROWS_MIN", 1)
+    monkeypatch.setattr(select, "NUMBERED_SHARE_MAX", 1e9)
+    monkeypatch.setattr(numbered_values, "with_numbers", lambda *given: planned.append(given) or with_numbers(*given))
+    for _ in range(5):
+        before = len(planned)
+        connection.execute(query).fetchall()
+    assert {str(type_) for result in results for type_ in result.schema.types} == {"int32"}
+    assert len(planned) == before, "later runs use the same plan"
+
+
+@pytest.mark.parametrize(
+    ("rest", "is_numbered"),
+    [
+        ("ORDER BY k LIMIT 3", True),
+        ("ORDER BY k", False),
+        ("ORDER BY doc LIMIT 3", False),
+        ("ORDER BY length(doc) LIMIT 3", False),
+        ("WHERE doc LIKE '%z' ORDER BY k LIMIT 3", False),
+    ],
+)
+def test_duckdb_keeps_texts_that_it_needs(connection: Connection, monkeypatch: pytest.MonkeyPatch, rest: str, is_numbered: bool) -> None:
+    numbered, table = [], numbered_values.NumberedValues.table
+    monkeypatch.setattr(select, "NUMBERED_ROWS_MIN", 1)
+    monkeypatch.setattr(select, "NUMBERED_SHARE_MAX", 0.2)
+    monkeypatch.setattr(numbered_values.NumberedValues, "table", lambda *given: numbered.append(True) or table(*given))
+    connection.execute(f"SELECT doc FROM t {rest}").fetchall()
+    assert bool(numbered) == is_numbered
 
 
 def _raise(error: Exception) -> None:
