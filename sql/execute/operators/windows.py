@@ -32,6 +32,8 @@ FOLDED_ROWS = 8
 """Folding this many rows has a cost of 1."""
 PARTITION_COST = 3
 """Cost of one call over a partition, without its rows."""
+GIVEN_ROWS_MIN = 128
+"""Small partitions leave together in batches of so many rows, because each batch has a fixed cost in all later operators."""
 _WHAT = "the rows of a window need"
 
 Frame: TypeAlias = tuple[range, ...]
@@ -73,10 +75,14 @@ def compile_window(window: Window, compile_: Compiler) -> Producer:
             """Give the rows after the first ones.  Return the size of the last partition."""
             nonlocal wanted
             parts = await evaluate_in_thread(partitions, rows) if len(rows) > INLINE_ROWS_MAX else partitions(rows)
+            ready: list[Row] = []
             for part in parts:
                 if wanted > 0:
                     results = map(add, map(own, part.rows), zip(*[await call(part, run) for call in calls]))
-                    wanted, given = await give([*results][given:], run, consume, wanted), 0
+                    ready += [*results][given:]
+                    given = 0
+                    if len(ready) >= min(wanted, GIVEN_ROWS_MIN) or part is parts[-1]:
+                        wanted, ready = await give(ready, run, consume, wanted), []
             return len(parts[-1].rows) if parts else 0
 
         async def take(rows: Sequence[Row]) -> int:
