@@ -109,8 +109,8 @@ class Cluster(ExitStack):
             node.wait_serving()
         known.write_text(" ".join(self._addresses))
         self._connection = self.enter_context(psycopg.connect(url_of(self.nodes[0]), autocommit=True, prepare_threshold=None))
-        # An idle node would copy its blocks by row for minutes, and that would count as the time of the queries.
-        self.run("SET CLUSTER SETTING row_pages = 'on_demand'")
+        # Nodes would copy their blocks by row for minutes, and that would count as the time of the queries.
+        self.run("SET CLUSTER SETTING row_pages = 'off'")
 
     def run(self, statement: str) -> list[Row]:
         """Run a statement, and return its rows."""

@@ -48,9 +48,9 @@ with deferrable_imports():
 
     from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans
 
-SCANNED_ROWS_MIN = 200_000
+SCANNED_ROWS_MIN = 400_000
 """Rows of a scan that are worth another node.  Beginning a task takes about as long as scanning them."""
-RECEIVED_ROWS_MIN = 25_000
+RECEIVED_ROWS_MIN = 50_000
 """The same for repartitioned rows, which take longer each."""
 GATEWAY_ROWS, GATEWAY_SHARE_MIN = 300_000, 0.7
 """The gateway also plans, merges and answers.  So it scans so many rows less than the others, but at least this part of their share."""
