@@ -4,7 +4,7 @@
                         └▶ for each number of nodes: load ─▶ ANALYZE ─▶ wait until the ranges have spread ─▶ passes over the queries
 
 The nodes share this machine's cores, so the figures are processor times: the busiest node's is what a query would take if each node had
-a machine.  `--pin` checks that by the clock.  A query's figures are those of its cheapest pass; the first pass fills the caches.
+a machine.  `--pin` checks that by the clock.  A query's figures are those of its cheapest pass; the first two fill the caches.
 A machine's speed can change within minutes.  So each query runs right after the same query on a peer: a lone node, or else DuckDB.
 Every answer must equal DuckDB's, or the exit code is 1.
 
@@ -137,7 +137,7 @@ def serve(cluster: Cluster) -> None:
 @click.option("--scale", default=1.0, show_default=True, help="1 is 20 million rows of TPC-DS, 2 million events, or joins of 10 million.")
 @click.option("--nodes", "counts", type=click.IntRange(1, 250), multiple=True, default=(1, 3, 6), show_default=True, help="Repeatable.")
 @click.option("--queries", "chosen", default="", help="Names or numbers, separated by commas; all if left out.")
-@click.option("--rounds", type=click.IntRange(0), default=2, show_default=True, help="Passes over the queries; 0 only loads.")
+@click.option("--rounds", type=click.IntRange(0), default=3, show_default=True, help="Passes over the queries; 0 only loads.")
 @click.option("--query-memory", type=int, metavar="MIB", help="Of each node; default: 128 for the joins, and else 1024.")
 @click.option("--pin", "is_pinned", is_flag=True, help="Give each node one core, to compare times by the clock.")
 @click.option("--explain", is_flag=True, help="Print EXPLAIN ANALYZE of each query after the passes.")

@@ -22,7 +22,7 @@ from dsdb.sql.plan.duckdb_plans.select import LeafPlan
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, EVERYWHERE, ONE_NODE, Distribution, Place, Rows, hashed_by
 from dsdb.sql.plan.exchanges.sizes import Sizes
 from dsdb.sql.ports.stage_graph import ExchangeKind
-from dsdb.sql.ports.stages import WIDE_BYTES
+from dsdb.sql.ports.stages import WIDE_BYTES, KeyEdge
 from dsdb.sql.resources.worker_thread import are_heavy
 from dsdb.storage.datum import Datum
 
@@ -163,6 +163,17 @@ class StageBuilder:
             else:
                 self._broadcast_leaves[leaf] = self.sent_leaf(leaf)
         return self._broadcast_leaves[leaf]
+
+    def key_sources(self, leaf: str) -> list[KeyEdge]:
+        """Return the join keys that restrict the scan of a leaf, without those that cost more than sending all its rows."""
+        known = self.sizes.known
+        whole_cost = self.sizes.broadcast_cost(self._leaves[leaf]._replace(size=known[leaf].rows_read))
+
+        def is_worth_sending(source: str) -> bool:
+            is_smaller = known[source].rows_read <= known[leaf].rows_read
+            return is_smaller or source in self._broadcast_leaves or self._sent_leaf_cost(source) < whole_cost
+
+        return [edge for edge in self.sizes.key_sources.get(leaf, ()) if is_worth_sending(edge.source)]
 
     def sent_leaf(self, leaf: str) -> Rows:
         """Give each task all rows of a leaf, from a stage of its own, or from that of an equal leaf."""

@@ -215,7 +215,7 @@ class _Printer:
     def _key_sources(self, name: str) -> list[KeyEdge]:
         """Return the join keys by which small tables of the whole query restrict a scan."""
         found = []
-        for edge in self._builder.sizes.key_sources.get(self._builder.scans[name].leaf.input_name, ()):
+        for edge in self._builder.key_sources(self._builder.scans[name].leaf.input_name):
             source = self._builder.broadcast_leaf(edge.source).item
             assert isinstance(source, TableInput), source
             found.append(msgspec.structs.replace(edge, source=source.name, target=name))
