@@ -48,6 +48,7 @@ from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
 from dsdb.sql.plan.rewrites.unused import (
     compare_with_extremes,
     inline_values,
+    remove_repeating_joins,
     remove_unused_clauses,
     remove_unused_columns,
     remove_unused_joins,
@@ -105,6 +106,8 @@ RULES: Sequence[tuple[Rule, int]] = (
     (remove_unused_joins, _JOINS),
     (remove_unused_matches, _JOINS),
     (remove_unused_columns, _DERIVED),
+    # It also looks into the queries in FROM, which now have only the outputs that are used.
+    (remove_repeating_joins, _JOINS | _DERIVED | _SUB_QUERIES),
 )
 RULES_AFTERWARDS: Sequence[tuple[Rule, int]] = (
     # Conditions from several places meet at a table, and may contradict each other only there.

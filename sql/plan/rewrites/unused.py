@@ -207,9 +207,14 @@ def remove_unused_joins(node: Relational, context: Context) -> Relational:
     select = node
     for at, join in reversed(list(enumerate(node.joins))):
         if join.side is JoinSide.LEFT and _matches_once(join, context):
-            without = replace(select, joins=(*select.joins[:at], *select.joins[at + 1 :]))
-            select = without if column_names([without]).isdisjoint(join.item.columns) else select
+            select = _without_unused_join(select, at)
     return select
+
+
+def _without_unused_join(select: Select, at: int) -> Select:
+    """Return a SELECT without one of its joins; the SELECT itself if it uses a column of that."""
+    without = replace(select, joins=(*select.joins[:at], *select.joins[at + 1 :]))
+    return without if column_names([without]).isdisjoint(select.joins[at].item.columns) else select
 
 
 def remove_unused_matches(node: Relational, context: Context) -> Relational:
@@ -235,6 +240,50 @@ def _ignores_repeats(select: Select) -> bool:
     if has_query(*select.results) or not column_names(calls).issubset(select.item_columns):
         return False
     return all((call.name in ("min", "max") or call.is_distinct) and not call.reduction for call in calls)
+
+
+def remove_repeating_joins(node: Relational, context: Context) -> Relational:
+    """Remove a left join whose columns nothing uses, if DISTINCT, groups, EXISTS or IN ignore how often it repeats a row.
+
+    SELECT max(a.x) FROM a LEFT JOIN b ON b.k = a.k     ─▶   SELECT max(a.x) FROM a
+    x IN (SELECT a.x FROM a LEFT JOIN b ON b.k = a.k)   ─▶   x IN (SELECT a.x FROM a)
+    """
+    tested = [each.query for each in node.sub_queries if each.kind in (SubQueryKind.EXISTS, SubQueryKind.ANY, SubQueryKind.ALL)]
+    queries = {query: new for query in tested if (new := _with_same_rows(query, context)) is not query}
+
+    def replaced(part: Scalar) -> Scalar | None:
+        return part.with_query(queries.get(part.query, part.query)) if isinstance(part, SubQuery) else None
+
+    result = with_own_scalars(node, lambda scalar: rewritten(scalar, replaced)) if queries else node
+    if isinstance(result, Select) and _ignores_repeats(result):
+        result = _without_repeating_joins(result, context)
+    return node if result is node or context.reaches_effects(node) else result
+
+
+def _with_same_rows(query: Query, context: Context) -> Query:
+    """Return a query that gives each row of another at least once, and no other rows."""
+    if not isinstance(query, Select) or not query.is_plain or is_grouped(query) or window_calls(*query.values):
+        return query
+    return _without_repeating_joins(query, context)
+
+
+def _without_repeating_joins(select: Select, context: Context) -> Select:
+    """Remove the unused left joins of a SELECT, and of the queries in its FROM that pass their repeated rows on."""
+    if select.is_star:
+        return select
+    for at, join in reversed(list(enumerate(select.joins))):
+        if join.side is JoinSide.LEFT and _cannot_fail(join, context):
+            select = _without_unused_join(select, at)
+    for at, item in enumerate(select.items):
+        if isinstance(item, Derived) and (query := _with_same_rows(item.query, context)) is not item.query:
+            select = select.with_items([*select.items[:at], replace(item, query=query), *select.items[at + 1 :]])
+    return select
+
+
+def _cannot_fail(join: Join, context: Context) -> bool:
+    """Tell whether a join reads a stored table by conditions that raise no error.  PostgreSQL runs the join, and would raise it."""
+    source = context.filterable(join.item)
+    return source is not None and all(map(is_harmless, [*conjuncts_of(join.on), *source.conditions()]))
 
 
 def _with_exists(select: Select, at: int, context: Context) -> Select | None:

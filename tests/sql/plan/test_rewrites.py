@@ -332,6 +332,23 @@ TRAPS = [
             "JOIN posts p ON p.author = u.id LEFT JOIN tasks t ON t.size = p.stars",
         ]
     ],
+    *[
+        query.format(f"posts p LEFT JOIN users u ON u.tenant = p.tenant {more}")
+        for more in ["AND u.id > 9", "JOIN tasks k ON k.id = u.id", "FULL JOIN tasks k ON k.id = p.id + 30"]
+        for query in [
+            "SELECT p.stars, min(p.id), count(DISTINCT p.author) FROM {} GROUP BY 1",
+            "SELECT max(p.id), count(*) FROM {}",
+            "SELECT DISTINCT (SELECT count(p.id)) FROM {}",
+            "SELECT max(n) FROM (SELECT count(*) OVER () AS n FROM {}) v",
+            "SELECT max(id) FROM (SELECT p.id FROM {} ORDER BY 1 LIMIT 9) v",
+            "SELECT id FROM tasks WHERE id IN (SELECT count(*) FROM {} GROUP BY p.stars)",
+            "SELECT id FROM tasks WHERE id IN (SELECT (SELECT count(p.id) % 37) FROM {})",
+            "SELECT id FROM tasks t WHERE EXISTS (SELECT FROM {} WHERE p.id = t.id OFFSET 1)",
+            "SELECT id NOT IN (SELECT p.author FROM {}), count(*) FROM tasks GROUP BY 1",
+        ]
+    ],
+    "SELECT DISTINCT p.id FROM posts p LEFT JOIN users u ON u.tenant = p.tenant, LATERAL (SELECT FROM tasks WHERE owner = u.id LIMIT 2) t",
+    "SELECT DISTINCT p.id FROM posts p LEFT JOIN users u ON u.tenant = p.tenant WHERE NOT EXISTS (SELECT FROM tasks WHERE owner = u.id)",
     "SELECT DISTINCT (SELECT count(u.id)) FROM users u JOIN posts p ON p.tenant = u.tenant",
     "SELECT DISTINCT count(*) OVER () FROM users u JOIN posts p ON p.tenant = u.tenant",
     "SELECT u.id FROM users u JOIN posts p ON p.author = u.id GROUP BY u.id HAVING count(*) > 2",
@@ -423,6 +440,16 @@ def test_a_rule_changes_the_plan(name, executor, query, part, monkeypatch):
     [
         ("remove_unused_joins", "SELECT stars FROM signed"),
         ("remove_unused_joins", "SELECT stars FROM posts p LEFT JOIN LATERAL (SELECT * FROM users WHERE id < p.id LIMIT 1) u ON true"),
+        *[
+            ("remove_repeating_joins", query.format("posts p LEFT JOIN users u ON u.tenant = p.tenant"))
+            for query in [
+                "SELECT DISTINCT p.stars FROM {}",
+                "SELECT max(v.stars) FROM tasks t JOIN LATERAL (SELECT p.* FROM {} WHERE p.id = t.size) v ON true",
+                "SELECT max(v.stars) FROM tasks t JOIN (SELECT p.*, u.name FROM {}) v ON v.id = t.size",
+                "SELECT id FROM tasks WHERE size IN (SELECT p.stars FROM {})",
+                "SELECT id FROM tasks t WHERE NOT EXISTS (SELECT * FROM {} WHERE p.stars = t.size)",
+            ]
+        ],
         ("remove_empty_joins", "SELECT name FROM users JOIN (SELECT * FROM totals WHERE author = 1) t ON n = id WHERE author = 2"),
         ("remove_empty_joins", "SELECT id FROM posts UNION ALL SELECT id FROM users WHERE id < 1 AND id > 1"),
     ],
@@ -466,6 +493,17 @@ def test_counted_rows_are_locked_in_their_order():
 def test_a_join_that_may_guard_a_condition_stays():
     query = "SELECT DISTINCT u.id FROM users u JOIN posts p ON p.tenant = u.tenant LEFT JOIN tasks t ON t.size = 3 / (u.id % 4)"
     assert "EXISTS" not in trio.run(outputs, "engine", [f"EXPLAIN {query}"])[0]
+
+
+def test_a_repeating_join_stays_if_it_fails_or_repeats_a_volatile_call():
+    statements = [
+        "SELECT max(p.id) FROM posts p LEFT JOIN users u ON u.tenant = p.id * 2147483647",
+        "CREATE SEQUENCE numbers",
+        "SELECT max(nextval('numbers')) FROM posts p LEFT JOIN users u ON u.tenant = p.tenant",
+    ]
+    failed, _, drawn = trio.run(outputs, "auto", statements)
+    assert "out of range" in failed
+    assert drawn.splitlines()[-2] == "240"
 
 
 def test_a_pinned_column_may_have_another_spelling():
