@@ -21,6 +21,8 @@ from tests.differential.postgres import find_programs
 ROOT = Path(__file__).parents[2]
 PROGRAMS = ("python", "psql", "pg_dump", "pg_dumpall", "pg_restore")
 """Commands that a shell runs."""
+FLAGS = ("--python",)
+"""Options of `dsdb start` that have no value."""
 PATIENCE_S = 300
 LEFT_OUT = {
     "make ": "the tests themselves, and the demo, which takes most of a minute",
@@ -37,7 +39,7 @@ LEFT_OUT = {
     "dsdb debug recover": "needs nodes that are lost: `tests/cluster/test_recover.py`",
 }
 """Beginnings of commands that do not run here, with reasons."""
-BLOCK = re.compile(r"^```(\w*)\n(.*?)^```|((?:^ {4}[^\n]*\n)+)|^<!-- test: kill (\d+) -->", re.DOTALL | re.MULTILINE)
+BLOCK = re.compile(r"^```(\w*)\n(.*?)^```|((?:^ {4}[^\n]*\n)+)|^<!-- test: ([^\n]+) -->", re.DOTALL | re.MULTILINE)
 FILE_NAME = re.compile(r"# ([\w/]+\.py)\n")
 PRINTED = re.compile(r"^ *print\(.*\)  # (.*)", re.MULTILINE)
 STATEMENT = re.compile(r"\s*(SELECT|INSERT|UPDATE|DELETE|EXPLAIN|ANALYZE|SHOW|ALTER|CREATE|WITH|BEGIN|SET) ")
@@ -66,6 +68,8 @@ class Terminal:
         """Python's global variables, kept between blocks."""
         self.output = io.StringIO()
         """All that the last block has printed."""
+        self._may_fail = False
+        """Whether the page shows an error as the output of the present block."""
 
     def run(self, language: str, text: str) -> None:
         """Run a block."""
@@ -85,15 +89,13 @@ class Terminal:
 
     def read(self, page: Path) -> None:
         """Run a page from top to bottom, and compare the outputs that it shows."""
-        end = 0
-        for line, language, text in blocks(page):
-            if language != "text":
-                self.run(language, text)
-            elif line == end + 2:
+        for line, language, text, output in examples(page):
+            self._may_fail = output is not None and "ERROR:" in output
+            self.run(language, text)
+            if output is not None:
                 printed = "".join(f"{one.rstrip()}\n" for one in self.output.getvalue().rstrip().splitlines())
-                shown = ["(?:.*\n)*" if one == "…" else re.escape(one).replace("…", ".*") + "\n" for one in text.splitlines()]
-                assert re.fullmatch("".join(shown), printed), f"{page.name}:{line}: {printed}"
-            end = line + text.count("\n") + 1
+                shown = ["(?:.*\n)*" if one == "…" else re.escape(one).replace("…", ".*") + "\n" for one in output.splitlines()]
+                assert re.fullmatch("".join(shown), printed), f"{page.name}:{line} prints:\n{printed}"
 
     @property
     def url(self) -> str:
@@ -153,7 +155,8 @@ class Terminal:
             return
         assert words[0] == "dsdb", f"{words} is neither run nor left out"
         if words[1] == "start":
-            self._start(dict(zip(words[2::2], words[3::2], strict=True)))
+            valued = [word for word in words[2:] if word not in FLAGS]
+            self._start(dict(zip(valued[::2], valued[1::2], strict=True)), [word for word in words if word in FLAGS])
         else:
             if words[1] == "sql" and "dsdb://" not in " ".join(words):
                 words = [*words[:2], self.url, *words[2:]]
@@ -162,10 +165,10 @@ class Terminal:
 
     def _client(self, *words: str, text: str | None = None) -> None:
         code, output = self.call(words, text)
-        assert code == 0, f"{words}: {output}"
+        assert code == 0 or self._may_fail, f"{words}: {output}"
         self.output.write(output)
 
-    def _start(self, options: dict[str, str]) -> None:
+    def _start(self, options: dict[str, str], flags: Sequence[str]) -> None:
         """Start a node on free ports."""
         port = options.pop("--listen", "127.0.0.1:7432").rpartition(":")[2]
         if port in self._nodes and not self._nodes[port].is_running:
@@ -175,7 +178,7 @@ class Terminal:
             options.pop(address, None)
         join = [self._reachable(options.pop("--join"))] if "--join" in options else []
         store = Path(options.pop("--store", "dsdb-data"))
-        words = [word for option in options.items() for word in option]
+        words = [*flags, *[word for option in options.items() for word in option]]
         node = NodeProcess(store, join=join, http=True, launcher=self.launcher, options=words)
         self._started.append(node)
         self._nodes[port] = node.start()
@@ -187,9 +190,18 @@ def blocks(page: Path) -> Iterator[tuple[int, str, str]]:
     for found in BLOCK.finditer(text):
         line = text.count("\n", 0, found.start()) + 1
         if found[4] is not None:
-            yield line, "kill", found[4]
+            yield (line, "kill", found[4].removeprefix("kill ")) if found[4].startswith("kill ") else (line, "sh", found[4])
         elif found[3] is None:
             assert found[1] in ("sh", "sql", "python", "text"), f"{page}:{line}: say what the block is"
             yield line, found[1], found[2]
         elif STATEMENT.match(found[3]):
             yield line, "sql", found[3]
+
+
+def examples(page: Path) -> Iterator[tuple[int, str, str, str | None]]:
+    """Yield the blocks of a page that run, each with the output that the page shows right after it."""
+    found = list(blocks(page))
+    for (line, language, text), (next_line, next_language, next_text) in zip(found, [*found[1:], (0, "", "")]):
+        if language != "text":
+            is_shown = next_language == "text" and next_line == line + text.count("\n") + 3
+            yield line, language, text, next_text if is_shown else None

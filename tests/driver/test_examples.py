@@ -1,11 +1,12 @@
 """Runs the examples of README.md and docs/: shell commands, SQL and Python, as a user would type them.
 
-Fenced blocks name their language: `sh`, `sql`, `python`, or `text` for syntax and drawings.  README.md and the pages in
-WHOLE_PAGES run from top to bottom.  Each block of another page runs alone, with a node that has some tables and files.
+Fenced blocks name their language: `sh`, `sql`, `python`, or `text` for syntax and drawings.  README.md and whole pages run
+from top to bottom.  Each block of another page runs alone, with a node that has some tables and files.
 
+- `<!-- test: dsdb start --postgres 18 -->` makes a page a whole one, and starts its node.  Such a comment can hide any other command too.
 - A Python block that begins with a comment such as `# shop/models.py` is saved as that file.
 - `print(…)  # text` must print that text.  In whole pages, a `text` block right after another block has all lines that this prints.
-  `…` stands for any text there, or alone for any lines.
+  `…` stands for any text there, or alone for any lines.  A command of dsdb may fail only if that block has `ERROR:`.
 - `<!-- test: kill 7432 -->` kills that node, once the cluster can do without it.
 
 Not here: commands in LEFT_OUT, `text`, and indented blocks without SQL, which are drawings or start simulators and benchmarks.
@@ -31,11 +32,11 @@ from tests.driver.manual_examples import PATIENCE_S, ROOT, Terminal, blocks
 from tests.migrate.databases import LOGICAL
 
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
-WHOLE_PAGES = (
-    *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "guides/changefeeds.md", "guides/large-results.md"),
-    *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md", "guides/notebook.md", "guides/regions.md"),
-)
-"""Pages whose examples build on each other."""
+NAMES = {page.relative_to(ROOT / "docs").as_posix(): page for page in PAGES[1:]}
+WITH_OTHER_SERVERS = ("guides/postgresql.md", "guides/changefeeds.md")
+"""Whole pages that have a test of their own."""
+WHOLE_PAGES = ("guides/tutorial.md", "guides/regions.md", *[name for name in NAMES if "<!-- test: dsdb start" in NAMES[name].read_text()])
+"""Pages whose examples build on each other.  The first two show how they start their nodes."""
 RUN_ELSEWHERE = (
     *("operations/deployment.md", "operations/cores.md", "operations/services.md", "operations/proxies.md"),
     *("guides/pytest.md", "internals/optimiser.md"),
@@ -104,12 +105,9 @@ def test_the_readme_runs_from_top_to_bottom(terminal: Callable[..., Terminal]) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", [name for name in WHOLE_PAGES if name not in ("guides/postgresql.md", "guides/changefeeds.md")])
+@pytest.mark.parametrize("name", WHOLE_PAGES)
 def test_a_page_runs_from_top_to_bottom(name: str, terminal: Callable[..., Terminal]) -> None:
-    reader = terminal()
-    if name not in ("guides/tutorial.md", "guides/regions.md"):
-        reader.run("sh", "dsdb start")
-    reader.read(ROOT / "docs" / name)
+    terminal().read(NAMES[name])
 
 
 @pytest.mark.long
@@ -152,8 +150,8 @@ def test_a_wrong_output_on_a_page_is_noticed(language: str, text: str, terminal:
     ("language", "text"),
     [
         pytest.param(*block, id=f"{page.name}:{line}", marks=[pytest.mark.long] if STARTS_PROCESSES.search(block[1]) else [])
-        for page in PAGES[1:]
-        if page.relative_to(ROOT / "docs").as_posix() not in (*WHOLE_PAGES, *RUN_ELSEWHERE)
+        for name, page in NAMES.items()
+        if name not in (*WHOLE_PAGES, *WITH_OTHER_SERVERS, *RUN_ELSEWHERE)
         for line, *block in blocks(page)
         if block[0] != "text"
     ],
