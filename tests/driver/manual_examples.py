@@ -90,7 +90,7 @@ class Terminal:
     def read(self, page: Path) -> None:
         """Run a page from top to bottom, and compare the outputs that it shows."""
         for line, language, text, output in examples(page):
-            self._may_fail = output is not None and "ERROR:" in output
+            self._may_fail = output is not None and "ERROR" in output
             self.run(language, text)
             if output is not None:
                 printed = "".join(f"{one.rstrip()}\n" for one in self.output.getvalue().rstrip().splitlines())

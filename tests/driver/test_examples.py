@@ -6,7 +6,7 @@ from top to bottom.  Each block of another page runs alone, with a node that has
 - `<!-- test: dsdb start --postgres 18 -->` makes a page a whole one, and starts its node.  Such a comment can hide any other command too.
 - A Python block that begins with a comment such as `# shop/models.py` is saved as that file.
 - `print(…)  # text` must print that text.  In whole pages, a `text` block right after another block has all lines that this prints.
-  `…` stands for any text there, or alone for any lines.  A command of dsdb may fail only if that block has `ERROR:`.
+  `…` stands for any text there, or alone for any lines.  A command of dsdb may fail only if that block has `ERROR`.
 - `<!-- test: kill 7432 -->` kills that node, once the cluster can do without it.
 
 Not here: commands in LEFT_OUT, `text`, and indented blocks without SQL, which are drawings or start simulators and benchmarks.
