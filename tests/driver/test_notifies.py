@@ -32,7 +32,9 @@ def url_of(embedded: Connection) -> str:
 
 
 def end_others(sender: Connection) -> None:
-    sender.execute("SELECT pg_terminate_backend(pid, 60000) FROM system.sessions WHERE pid <> pg_backend_pid()")
+    """End all other sessions first, so that the waits for them overlap."""
+    for timeout_ms in (0, 60_000):
+        sender.execute(f"SELECT pg_terminate_backend(pid, {timeout_ms}) FROM system.sessions WHERE pid <> pg_backend_pid()")
 
 
 def test_notifications_come_with_statements_and_between_them(sender: Connection) -> None:

@@ -163,7 +163,9 @@ def test_errors_of_lower_layers_become_sql_errors(below: PortError, above: type[
     with_table(scenario)
 
 
-def test_a_statement_that_always_conflicts_fails_in_the_end() -> None:
+def test_a_statement_that_always_conflicts_fails_in_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.sql.statements.executor._PAUSE_SECONDS_MAX", 0)
+
     async def scenario(database: LocalDatabase, session: SessionState) -> None:
         refusing(database, [TransactionRetryError("conflict")] * (ATTEMPTS_MAX + 1))
         with pytest.raises(SerializationError, match='rows of "t"'):

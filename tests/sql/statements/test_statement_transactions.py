@@ -235,7 +235,9 @@ test_commit_of_flushed_writes_renews_the_lease = scenario(_commit_of_much)
         (RangeUnavailableError("gone"), "57P03"),
     ],
 )
-def test_a_commit_that_fails_ends_the_transaction(error: PortError, sqlstate: str) -> None:
+def test_a_commit_that_fails_ends_the_transaction(error: PortError, sqlstate: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.sql.statements.transactions.replay.PAUSE_SECONDS", 0)
+
     async def test(one: Client, two: Client) -> None:
         def refuse(txn: LocalTransaction) -> None:
             raise error
