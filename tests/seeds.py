@@ -16,3 +16,8 @@ def seeds(*, quick: int, long: int, first: int = 0) -> list[object]:
 def counts(*, quick: int, long: int) -> list[object]:
     """Return two numbers of examples as parameters of a test: one for `make test`, and one for `make test-long`."""
     return [quick, pytest.param(long * SCALE, marks=pytest.mark.long)]
+
+
+def long_cases(*values: object) -> list[object]:
+    """Return values as parameters of a test that only `make test-long` tries."""
+    return [pytest.param(value, marks=pytest.mark.long) for value in values]

@@ -16,7 +16,7 @@ from bench.calls.tracing import Tracer
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="counts the bytecodes of nodes with a poller")
-@pytest.mark.parametrize("column", [0, 1], ids=["one node", "remote"])
+@pytest.mark.parametrize("column", [0, pytest.param(1, marks=pytest.mark.long)], ids=["one node", "remote"])
 def test_statements_keep_their_budgets(column: int) -> None:
     budgets = read_budgets()
     assert list(budgets) == list(CASES)

@@ -7,7 +7,7 @@ import pytest
 from tests.faults.crash_loop import CrashLoop
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_acknowledged_row_is_lost_when_nodes_are_killed_and_lose_unsynced_log_tails(tmp_path: Path) -> None:
     # The first round of this seed kills all three nodes.
     loop = CrashLoop(tmp_path, seed=6)

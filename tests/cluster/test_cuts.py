@@ -13,6 +13,8 @@ from dsdb.cli.processes import NodeProcess
 from tests.cluster.cut_cluster import PATIENCE_S, CutCluster, ask, end_all, wait_until
 from tests.cluster.writer import Writer
 
+pytestmark = pytest.mark.long
+
 LEAD_S = 10.0
 """Time limit for another node to take over a lease.  An idle machine needs 1 to 2 seconds."""
 
@@ -97,7 +99,6 @@ def test_a_leaseholder_that_is_cut_off_serves_no_stale_reads_and_is_replaced_soo
     assert counter.longest_s < PATIENCE_S
 
 
-@pytest.mark.long
 def test_a_leaseholder_that_was_frozen_wakes_without_its_lease(cuttable: CutCluster) -> None:
     counter = Counter(cuttable, "frozen")
     old = cuttable.leader(counter.table)
@@ -126,7 +127,6 @@ def test_a_leaseholder_that_was_frozen_wakes_without_its_lease(cuttable: CutClus
     assert not counter.stale
 
 
-@pytest.mark.long
 def test_writers_survive_broken_connections_and_a_slow_network(cuttable: CutCluster) -> None:
     ask_nothing(cuttable.url(), "CREATE TABLE broken (n INT PRIMARY KEY)")
     writer = Writer(cuttable.url(), "broken")
@@ -160,7 +160,6 @@ def ended(url: str, sql: str) -> tuple[str, float]:
     return "it succeeded", time.monotonic() - began
 
 
-@pytest.mark.long
 def test_statements_fail_in_time_when_two_of_three_nodes_are_down(cuttable: CutCluster) -> None:
     """B22: statements hang while a range has no quorum."""
     ask_nothing(cuttable.url(), "CREATE TABLE quorum (k INT PRIMARY KEY, v INT)")

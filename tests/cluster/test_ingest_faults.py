@@ -17,6 +17,8 @@ from dsdb.cli.main import main
 from dsdb.cli.processes import ProcessCluster
 from dsdb.driver.copying import run_copy
 
+pytestmark = pytest.mark.long
+
 ROWS = 3_000
 
 
@@ -51,7 +53,6 @@ def test_a_frame_is_joined_with_rows_of_all_nodes(cluster: ProcessCluster) -> No
         assert cursor.execute("SELECT count(*), min(id) FROM joined").fetchall() == [(ROWS, 0)]
 
 
-@pytest.mark.long
 def test_an_ingest_whose_gateway_dies_leaves_nothing(cluster: ProcessCluster) -> None:
     # Either all rows are stored, or the import fails and leaves none.
     gateway, other = cluster.nodes[1], cluster.nodes[2]
@@ -115,7 +116,6 @@ SLOW_COMMAND = "from dsdb.driver import resumable_import; resumable_import.PART_
 """The command line with small import parts, so that the test can kill it between two of them."""
 
 
-@pytest.mark.long
 def test_a_resumable_import_continues_after_its_client_and_its_gateway_died(cluster: ProcessCluster, tmp_path: Path) -> None:
     count = 20_000
     with (tmp_path / "rows.csv").open("w") as file:

@@ -426,6 +426,7 @@ def test_certificates_are_replaced_while_the_node_runs(tmp_path: Path) -> None:
         node.terminate()
 
 
+@pytest.mark.long
 def test_an_idle_connection_moves_to_another_node_when_its_node_stops(secure: ProcessCluster) -> None:
     leaving, staying = secure.nodes[2], secure.nodes[1]
     with dsdb.connect(secure.url_of([leaving, staying]), autocommit=True) as connection:

@@ -47,7 +47,7 @@ def end_session(connection: Connection, meanwhile: str = "SELECT") -> None:
         operator.execute(meanwhile)
 
 
-@pytest.mark.parametrize("seed", seeds(quick=15, long=80))
+@pytest.mark.parametrize("seed", seeds(quick=10, long=85))
 def test_a_session_stays_the_same_or_names_its_loss(node: Node, seed: int) -> None:
     Trial(seed, node).run()
 

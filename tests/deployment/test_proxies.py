@@ -127,6 +127,7 @@ def test_pgbouncer_hands_on_a_session_without_its_state(node: Served) -> None:
     assert len(pids) == 1
 
 
+@pytest.mark.long
 def test_haproxy_finds_a_healthy_node_up(node: Served) -> None:
     assert is_ready(node.port) == ACCEPTING
     with haproxy([node.port] * 3, node.authority) as port, connect(port) as client:

@@ -35,6 +35,7 @@ def test_errors_over_rows_agree(comparison: Comparison) -> None:
     comparison.check()
 
 
+@pytest.mark.long
 def test_statements_over_constants_agree(comparison: Comparison) -> None:
     comparison.constants(random.Random(SEED).sample(comparison.cases, 75))
     comparison.check()

@@ -147,6 +147,7 @@ def test_an_embedded_node_only_logs_and_writes_an_event(tmp_path: Path, monkeypa
         wait_until(next_event_names_a_planted_stall, timeout_s=PATIENCE_S)
 
 
+@pytest.mark.long
 def test_reading_a_stack_that_changes_during_a_collection_touches_no_freed_memory() -> None:
     found = subprocess.check_output([sys.executable, "-X", "dev", "-c", CHANGING_STACK], text=True, timeout=PATIENCE_S)
     assert int(found) > 0

@@ -14,6 +14,7 @@ from tests.faults import namespaces
 from tests.faults.delay_line import TUN
 from tests.faults.namespaces import NamespaceNetwork
 from tests.faults.proxy import Site
+from tests.seeds import long_cases
 
 _HEAR = """
 import socket
@@ -39,7 +40,7 @@ def _permitted() -> None:
         pytest.skip(f"network namespaces cannot be used here: {refusal}")
 
 
-@pytest.mark.parametrize("name", ["cut_one_way_then_mend", "power_fails", pytest.param("long_line", marks=pytest.mark.long)])
+@pytest.mark.parametrize("name", ["cut_one_way_then_mend", *long_cases("power_fails", "long_line")])
 def test_scenario(name: str) -> None:
     if name == "long_line" and not os.access(TUN, os.W_OK):
         pytest.skip(f"{TUN} cannot be opened")

@@ -25,7 +25,7 @@ def checker() -> Iterator[Checker]:
         ("(□ BETWEEN false AND bool_0)", "bool", "group"),
         ("(□ IS TRUE)", "bool", "output"),
         ("CASE □ WHEN 1 THEN k WHEN 2 THEN 1 / (k - k) END", "int4", "output"),
-        ("(□ * int4_0)", "int4", "views"),
+        pytest.param("(□ * int4_0)", "int4", "views", marks=pytest.mark.long),
         ("(□ * int4_0)", "int4", "lateral"),
         ("coalesce(□, numeric_0)", "numeric", "lateral"),
         ("CASE text_0 WHEN text_0 THEN □ END", "text", "with"),

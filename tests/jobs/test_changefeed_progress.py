@@ -22,6 +22,7 @@ def sent(connection: Connection) -> int:
     return connection.execute("SELECT sum(done) FROM system.jobs WHERE kind = 'changefeed'").fetchall()[0][0]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("key", ["", ", PRIMARY KEY (id)", ", PRIMARY KEY (word, id) USING HASH"])
 def test_a_sink_that_keeps_failing_gets_each_change_once(
     connection: Connection, receiver: Receiver, key: str, monkeypatch: pytest.MonkeyPatch

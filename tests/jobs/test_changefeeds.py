@@ -82,6 +82,7 @@ def test_an_idle_feed_sends_resolved_timestamps(connection: Connection, receiver
     assert connection.execute("SELECT state, why FROM system.jobs WHERE kind = 'changefeed'").fetchall() == [("running", None)]
 
 
+@pytest.mark.long
 def test_the_changes_of_a_row_stay_in_one_partition_of_kafka(connection: Connection, brokers: str) -> None:
     connection.execute("CREATE TABLE k (id INT, part TEXT, n INT, PRIMARY KEY (part, id))")
     connection.execute("INSERT INTO k SELECT i, 'a', 0 FROM generate_series(1, 20) AS g(i)")

@@ -125,6 +125,7 @@ def test_many_dropped_tables_raise_the_threshold_of_their_range_once(monkeypatch
     with_node(scenario)
 
 
+@pytest.mark.long
 def test_the_descriptors_of_dropped_tables_do_not_pile_up() -> None:
     async def use(node: Node, name: str) -> None:
         for text in (
@@ -208,6 +209,7 @@ def test_temporary_tables_of_killed_sessions_are_removed() -> None:
     trio.run(main)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_slow", [False, True], ids=["answers", "too slow to answer"])
 def test_a_drop_does_not_end_an_old_transaction_of_another_node(is_slow: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:

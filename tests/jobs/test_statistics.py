@@ -59,6 +59,7 @@ def test_other_gateways_load_the_statistics_of_analyze() -> None:
     on_a_node(scenario)
 
 
+@pytest.mark.long
 def test_analyze_retries_ranges_that_move_and_counts_each_row_once() -> None:
     async def scenario(node: Node) -> None:
         await execute(node, "ALTER TABLE t SPLIT AT VALUES " + ", ".join(f"({number})" for number in range(100, 3000, 100)))

@@ -25,6 +25,7 @@ def test_too_many_open_files_do_not_count_as_a_disk_failure() -> None:
     assert isinstance(classify(Exception("IO error: No space left on device")), DiskFullError)
 
 
+@pytest.mark.long
 def test_connections_never_take_the_files_of_the_store(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tests.node.few_files", str(tmp_path / "store")]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)

@@ -44,6 +44,7 @@ def test_writes_fail_and_name_the_full_disk_while_reads_go_on(gateway: int) -> N
     simulate(body)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("pause_s", [0.1 * tenths for tenths in range(5)])
 def test_a_busy_leader_keeps_its_lease_whenever_the_other_node_dies(pause_s: float) -> None:
     """The leader checks its quorum more often than a promise of support ends, so it must not rely on the promise of the dead node."""

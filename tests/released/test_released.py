@@ -17,7 +17,7 @@ from tests.released.releases import HERE, RELEASES, name_of
 
 PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))
-QUICK_STORES = ("25b3505/stores/one", "b55d6884/stores/embedded")
+QUICK_STORES = ("b55d6884/stores/embedded",)
 """The others are left to `make test-long`."""
 PATIENCE_S = 240
 REFUSED_THEN = ('refused(lambda: run("CREATE INDEX i ON people (name)"), dsdb.NotSupportedError, "0A000")\n',)

@@ -403,6 +403,7 @@ def test_clearing_a_span_agrees_with_the_model(engine: Engine, versions: Version
         assert (mvcc.get_intent(engine, key) is not None) == (kept and key in intents)
 
 
+@pytest.mark.long
 def test_a_large_scan_agrees_with_the_model(engine: Engine) -> None:
     """The chunks have old versions, tombstones, later versions, own intents, or none of these."""
     chance = random.Random(4)

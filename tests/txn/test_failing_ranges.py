@@ -49,6 +49,7 @@ async def changed_keys(txn: KvTransaction, span: Span, after: int, until: int) -
     return [key async for batch in txn.changes(span, after, until) for key in batch.keys]
 
 
+@pytest.mark.long
 def test_steps_fail_while_their_node_is_cut_off_and_nothing_stays_behind() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()

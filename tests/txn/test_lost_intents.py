@@ -12,6 +12,7 @@ from dsdb.sql.ports.transactions import LockStrength, RowWait, TransactionRetryE
 from dsdb.store.transactions.conflicts import MergedPushes
 from dsdb.txn import KvTransaction
 from dsdb.txn.flushing import TRUSTED_S, FlushedWrites
+from tests.seeds import long_cases
 from tests.txn.three_ranges import ROWS, SPAN, Cluster, duckdb_in_the_loop, on_nodes, write  # noqa: F401 (a fixture)
 
 DELETED, WRITTEN = ROWS[:2], ROWS[2:]
@@ -68,7 +69,7 @@ STEPS: dict[str, Callable[[KvTransaction], Awaitable[object]]] = {
 }
 
 
-@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("step", [*list(STEPS)[:2], *long_cases(*list(STEPS)[2:])])
 def test_a_step_that_depends_on_lost_writes_is_a_conflict(step: str) -> None:
     async def body(cluster: Cluster) -> None:
         txn = await doomed(cluster)

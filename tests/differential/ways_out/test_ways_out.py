@@ -46,6 +46,6 @@ def test_a_late_fraction_under_a_repeated_name(clients: Clients) -> None:
     assert list(findings_of(clients, Case(setup, "SELECT v, v * 2 AS v FROM own.t ORDER BY id", False))) == []
 
 
-@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 35), marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 35), marks=pytest.mark.long)])
 def test_seeds(clients: Clients, seeds: range) -> None:
     assert [(seed, line) for seed in seeds for line in findings_of(clients, draw_case(seed))] == []

@@ -13,6 +13,6 @@ def reader() -> Iterator[Reader]:
         yield found
 
 
-@pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 130), marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 130), marks=pytest.mark.long)])
 def test_seeds(reader: Reader, seeds: range) -> None:
     assert [(seed, line) for seed in seeds for line in findings_of(reader, seed)] == []

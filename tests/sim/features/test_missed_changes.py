@@ -7,7 +7,7 @@ from tests.sim.features import missed_changes
 from tests.sim.mutants import catalog_mutants
 
 
-@pytest.mark.parametrize("seed", [8, 1, *[pytest.param(seed, marks=pytest.mark.long) for seed in (2, 1007)]])
+@pytest.mark.parametrize("seed", [8, *[pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2, 1007)]])
 def test_statements_and_log_ins_obey_a_missed_change(seed: int) -> None:
     is_cut_off = missed_changes.OUTAGES[seed % 4] == "cut off"
     assert missed_changes.simulate(seed).events["outcome: 57P03" if is_cut_off else "outcome: 42501"] > 20

@@ -99,6 +99,7 @@ def test_a_delayed_vote_may_elect_the_leader_of_an_old_term() -> None:
 SEEDS_MAX = 100
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_planted_fault_is_found(mutant: Mutant) -> None:
     # A change of the core changes the runs.  Then one of the next seeds finds the fault.

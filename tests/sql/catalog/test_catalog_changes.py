@@ -87,6 +87,7 @@ def edit_something(editor: CatalogEditor, number: int, chance: random.Random) ->
             editor.add_table(table(number, f"t{number}", owner.database_id))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_reading_only_changes_gives_the_same_catalogue_as_reading_all(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(catalog_rows, "CHANGES_MAX", 12)

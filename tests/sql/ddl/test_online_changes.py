@@ -204,6 +204,7 @@ def test_a_unique_index_refuses_duplicates_that_come_while_it_is_built_only_if_t
     run(scenario)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("new_type", "shown"),
     [

@@ -58,6 +58,7 @@ def test_a_privilege_on_a_column_outlasts_its_conversion(mode):
     scenario(body, mode)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize(
     "text",

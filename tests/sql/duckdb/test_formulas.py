@@ -24,6 +24,7 @@ from dsdb.sql.plan.strategy import Distribute
 from dsdb.sql.table.table_rows import Row, primary_key, rows_of
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import INT, NUMERIC
+from tests.seeds import long_cases
 from tests.sql.select_session import FixedCatalog, SelectSession, table
 
 ROWS, GROUPS = 600, 200
@@ -240,7 +241,7 @@ def test_each_step_of_a_recursion_has_its_own_partitions_and_candidates() -> Non
     assert run(f"WITH RECURSIVE r AS ({start} UNION ALL {step}) SELECT count(*), max(v) FROM r")[0] == [(9, 8)]
 
 
-@pytest.mark.parametrize("divisor", ["2", "-8", "100.0", "1024", "0.5", "0.04", "10000"])
+@pytest.mark.parametrize("divisor", ["-8", "0.04", *long_cases("2", "100.0", "1024", "0.5", "10000")])
 @pytest.mark.parametrize("dividend", ["x", "(x - 500) * 70000", "d", "d * x * x", "(d * (x % 2) * 0.0001)::numeric(7,6)"])
 def test_a_sum_of_exact_quotients_divides_no_row(python_rows: Counter[PythonUdf], dividend: str, divisor: str) -> None:
     divided = f"({dividend})::numeric / {divisor}"

@@ -298,6 +298,7 @@ def test_column_forms_of_plain_decimals() -> None:
     _check_column_form("plain power(numeric,numeric)", positive, small)
 
 
+@pytest.mark.long
 def test_column_forms_of_changes_of_jsonb() -> None:
     chance = random.Random(1)
     keys = ["a", "b", "bb", "é", "", 'q"\n', "0", "long key"]

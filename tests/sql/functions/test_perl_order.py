@@ -51,6 +51,7 @@ def _pattern(chance: Random, depth: int = 2) -> str:
     return "".join(parts) + (f"|{_pattern(chance, depth - 1)}" if depth and chance.random() < 0.3 else "")
 
 
+@pytest.mark.long
 def test_proven_patterns_match_all_short_texts_alike() -> None:
     chance, proven = Random(1), 0
     for pattern in [_pattern(chance) for _ in range(700)]:

@@ -169,6 +169,7 @@ def test_duckdb_reads_a_table_by_the_optimisers_path():
     in_database(work)
 
 
+@pytest.mark.long
 def test_long_lists_are_estimated_and_duckdb_scans_for_them():
     async def work(run):
         listed, query = ", ".join(map(str, range(1, 800, 2))), "SELECT count(DISTINCT id) FROM events WHERE author IN ({})".format

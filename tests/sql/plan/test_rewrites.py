@@ -632,7 +632,8 @@ def test_the_rules_change_no_answer(executor, expected):
     assert answers(executor) == expected
 
 
-@pytest.mark.parametrize("executor", ["rows", pytest.param("engine", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("executor", ["rows", "engine"])
 @pytest.mark.parametrize("name", NAMES)
 def test_any_rule_may_be_left_out(name, executor, expected, affected, monkeypatch):
     assert affected[name]

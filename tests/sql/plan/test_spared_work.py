@@ -238,6 +238,7 @@ def test_a_lateral_keeps_an_order_that_shows(database):
         assert answer(database, f"SELECT v.id {rows} {order}", "rows") == [(601,), (301,), (1,)]
 
 
+@pytest.mark.long
 def test_duckdb_takes_over_the_search_for_many_neighbours(database):
     before = "SELECT seconds FROM visits WHERE code < v.code ORDER BY code DESC LIMIT 1"
     query = f"SELECT count(*), sum(b.seconds) FROM visits v, LATERAL ({before}) b"

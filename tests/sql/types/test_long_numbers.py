@@ -40,6 +40,7 @@ def listed(text: str) -> list[str]:
     return re.split(r"; |\n +", text.strip())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("digits", ["9" * 5_000, "0" * 5_000 + "1"], ids=["large", "padded"])
 def test_each_number_may_be_long(digits: str) -> None:
     async def failures() -> list[str]:

@@ -46,6 +46,7 @@ def connection() -> Iterator[Connection]:
         yield connection
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("executor", ["engine", "rows"])
 def test_functions_take_the_deepest_values_and_build_no_deeper_ones(connection: Connection, executor: str) -> None:
     connection.execute(f"SET executor = '{executor}'")

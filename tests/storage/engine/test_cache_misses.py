@@ -188,6 +188,7 @@ class MallocInfo(ctypes.Structure):
     _fields_ = (("before", ctypes.c_size_t * 7), ("used_bytes", ctypes.c_size_t), ("after", ctypes.c_size_t * 2))
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "mallinfo2"), reason="only the GNU C library counts its allocations")
 @pytest.mark.parametrize("name", [*READS, "absent key", "load"])
 def test_guarded_reads_leak_no_memory_of_the_c_library(engine: RocksEngine, name: str) -> None:
