@@ -24,17 +24,23 @@ README = ROOT / "README.md"
 FIGURES_VARIABLE = "BENCH_FIGURES"
 """Names another file for `keep`."""
 HEADLINES = {
-    "ORM operations with parameters, 1 client": "statements of Django and SQLAlchemy, 1 client",
-    "first statements on wide rows with parameters, 1 client": "wide schema, 1 client, empty caches",
-    "statements on wide rows after a minute of use, with parameters, 1 client": "wide schema, 1 client, after a minute of use",
-    "pgbench -S, 1 client": "`pgbench -S`, 1 client",
-    "pgbench, 1 client": "`pgbench`, 1 client",
-    "TPC-C, 2 warehouses, 8 clients": "TPC-C in `postgres` mode, 2 warehouses with a tenth of the data, 8 clients",
-    "TPC-H scale 1, 22 queries": "TPC-H at scale 1, 22 queries",
-    "900 connections offer 10 times the capacity": "overload: 900 connections, no pooler, 10 times the capacity, a timeout of 2 s",
-    "node killed, writes pause": "pause of writes when one of four nodes is killed, at 200 statements a second",
+    "ORM operations with parameters, 1 client": "Everyday statements of Django and SQLAlchemy, from one client",
+    "statements on wide rows after a minute of use, with parameters, 1 client": (
+        "Statements on tables with 30 to 40 columns, five indexes and large documents, from one client"
+    ),
+    "TPC-C, 2 warehouses, 8 clients": "Order-entry transactions from eight clients (TPC-C, 2 warehouses with a tenth of the data)",
+    "TPC-H scale 1, 22 queries": "22 analytical queries on recently updated tables (TPC-H, scale 1)",
+    "TPC-DS at scale 3, 1 node": "99 large queries (TPC-DS, scale 3) on **one node**: its processor time",
+    "TPC-DS at scale 3, 3 nodes": "99 large queries (TPC-DS, scale 3) on **three nodes**: the busiest node's processor time",
+    "TPC-DS at scale 3, 6 nodes": "99 large queries (TPC-DS, scale 3) on **six nodes**: the busiest node's processor time",
 }
 """The README's figures, with their names and conditions there."""
+PEERS = {"postgres": "PostgreSQL", "duckdb": "DuckDB", "one node": "one node"}
+"""The names of peers in the stored figures, and on the pages."""
+RATIOS_OF_SPEED = ("bench.everyday", "bench.contention", "bench.tpcc", "bench.tpch", "bench.ingest")
+"""Benchmarks whose `2× postgres` means twice the speed.  In the others it means twice the time."""
+RATIO = re.compile(r"([\d.]+) ?× (as fast as )?(postgres(?:ql)?|duckdb|one node)('s(?: time)?)?", re.IGNORECASE)
+TIME_RATIO = re.compile(rf"([\d.]+)× ({'|'.join(PEERS.values())})'s time")
 SCALE_OUT, LATENCY = "bench.scale_out", "bench.latency"
 PLOTS = {SCALE_OUT: ("rate-nodes.svg", "Rate against virtual nodes"), LATENCY: ("latency-rows.svg", "Latency against rows")}
 """Module → the file beside the page, and its description."""
@@ -125,10 +131,31 @@ def number_in(text: str) -> float:
     return float(re.findall(r"\d[\d,]*(?:\.\d+)?", text)[0].replace(",", ""))
 
 
+def as_times(text: str, module: str) -> str:
+    """Write each ratio to a peer as a ratio of times.  The rates of clusters stay rates, as in their plot, and say so."""
+
+    def reworded(found: re.Match[str]) -> str:
+        ratio, as_fast, name, possessive = found.groups()
+        if as_fast or (module in RATIOS_OF_SPEED and not possessive):
+            inverse = 1 / float(ratio)
+            ratio = f"{inverse:.2f}" if inverse < 1 else f"{inverse:.1f}"
+        return f"{ratio}× {PEERS[name.lower().replace('postgresql', 'postgres')]}'s {'rate' if module == SCALE_OUT else 'time'}"
+
+    return RATIO.sub(reworded, text)
+
+
+def cells(figure: Figure) -> tuple[str, str]:
+    """Return the value of a figure and its comparison, as the pages show them."""
+    return as_times(figure.value, figure.module), as_times(without_goals(without_commits(figure.compared)), figure.module)
+
+
 def markdown(figures: dict[str, Figure]) -> str:
-    """Return a table of figures."""
-    rows = [f"| {name} | {one.value} | {without_goals(without_commits(one.compared))} |" for name, one in figures.items()]
-    return "\n".join(["| | dsdb | compared with |", "|---|--:|---|", *rows])
+    """Return a table of figures.  It has a column of comparisons only if a figure has one."""
+    rows = [(name, *cells(one)) for name, one in figures.items()]
+    if not any(compared for _, _, compared in rows):
+        return "\n".join(["| | dsdb |", "|---|--:|", *(f"| {name} | {value} |" for name, value, _ in rows)])
+    lines = [f"| {name} | {value} | {compared or '–'} |" for name, value, compared in rows]
+    return "\n".join(["| | dsdb | compared with |", "|---|--:|---|", *lines])
 
 
 def origin(figures: dict[str, Figure]) -> str:
@@ -154,24 +181,18 @@ def page_with(text: str, figures: dict[str, Figure]) -> str:
     return with_table(text, origin(figures) if is_uniform else "The figures are of several commits, which each table names.")
 
 
-def as_speed(figure: Figure) -> Figure:
-    """Return a mean ratio of times, with its worst case, as ratios of speed.  Other figures stay as they are."""
-    if (mean := re.fullmatch(r"([\d.]+)× (\w+)'s time", figure.value)) is None:
-        return figure
-    compared = f"{1 / float(mean[1]):.2f}× {mean[2]}, at worst {1 / number_in(figure.compared.removeprefix('at most ')):.2f}×"
-    return msgspec.structs.replace(figure, value="", compared=compared)
+def headline(figure: Figure) -> str:
+    """Return a figure's first ratio of times, in words.  Raises ValueError if it has none."""
+    if (found := TIME_RATIO.search(" ".join(cells(figure)))) is None:
+        raise ValueError(f"the figure {figure.value} of {figure.module} has no ratio of times")
+    ratio = float(found[1])
+    return f"{ratio:.2f} of {found[2]}'s time" if ratio < 1 else f"{ratio:.1f} times {found[2]}'s time"
 
 
 def readme_with(text: str, figures: dict[str, Figure]) -> str:
-    """Return the README with the headline figures, and the range of the rates of clusters."""
-    rates: dict[int, list[float]] = {}
-    for name, one in figures.items():
-        if found := CLUSTER_RATE.fullmatch(name):
-            rates.setdefault(int(found[1]), []).append(number_in(one.value))
-    spans = {nodes: " to ".join(f"{rate:.1f}" for rate in sorted({min(found), max(found)})) for nodes, found in sorted(rates.items())}
-    served = " and ".join(f"{span} times on {nodes} nodes" for nodes, span in spans.items()).replace(" and ", ", ", len(spans) - 2)
-    growth = f"On [virtual processors](docs/benchmarks.md#more-nodes), one for each node, the rate of one node grows {served}."
-    return with_table(text, f"{markdown({label: as_speed(figures[name]) for name, label in HEADLINES.items()})}\n\n{growth}")
+    """Return the README with the headline figures."""
+    rows = [f"| {label} | {headline(figures[name])} |" for name, label in HEADLINES.items()]
+    return with_table(text, "\n".join(["| work | dsdb takes |", "|---|---|", *rows]))
 
 
 def write_pages(figures: dict[str, Figure]) -> None:

@@ -7,6 +7,7 @@ import pytest
 from bench.table import (
     PAGE,
     README,
+    as_times,
     keep,
     markdown,
     modules_of,
@@ -59,6 +60,23 @@ def test_the_page_compares_with_no_other_commit(compared: str, shown: str) -> No
 def test_the_page_shows_no_goal(compared: str, shown: str) -> None:
     assert without_goals(compared) == shown
     assert "goal" not in markdown(read_figures())
+
+
+@pytest.mark.parametrize(
+    ("module", "stored", "shown"),
+    [
+        ("bench.everyday", "4.3× postgres's time", "4.3× PostgreSQL's time"),
+        ("bench.everyday", "0.25× postgres", "4.0× PostgreSQL's time"),
+        ("bench.ingest", "0.5× duckdb, 2× postgres", "2.0× DuckDB's time, 0.50× PostgreSQL's time"),
+        ("bench.migrations", "4.4× postgres (819.1 ms)", "4.4× PostgreSQL's time (819.1 ms)"),
+        ("bench.functions", "1.85 × PostgreSQL", "1.85× PostgreSQL's time"),
+        ("bench.tpcds", "0.47× one node; all nodes 1.24×", "0.47× one node's time; all nodes 1.24×"),
+        ("bench.tpcds", "1.25× as fast as one node", "0.80× one node's time"),
+        ("bench.scale_out", "1.6× one node", "1.6× one node's rate"),
+    ],
+)
+def test_a_ratio_says_what_it_compares(module: str, stored: str, shown: str) -> None:
+    assert as_times(stored, module) == shown
 
 
 def test_a_page_without_markers_is_an_error() -> None:
