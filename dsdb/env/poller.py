@@ -459,10 +459,10 @@ class Watch:
         with contextlib.suppress(OSError, ValueError):  # the event loop has ended
             self._poller.unregister(self._file)
         self._file, self._waiting, self._is_missed, self.on_end, self.on_unread = -1, None, True, None, None
-        self._wake_reader(outcome.Error(trio.ClosedResourceError("another task closed this connection")))
+        self._wake_reader(outcome.Error(trio.ClosedResourceError("this node closed the connection")))
         task, self._writer = self._writer, None
         if task is not None:
-            reschedule(task, outcome.Error(trio.ClosedResourceError("another task closed this connection")))
+            reschedule(task, outcome.Error(trio.ClosedResourceError("this node closed the connection")))
 
     def _report_again(self) -> None:
         """Have the kernel report the socket's current state as a new event.  Raises ClosedResourceError."""

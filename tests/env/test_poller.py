@@ -165,7 +165,8 @@ def test_a_reader_may_cancel_its_own_task_and_is_not_called_again():
 def test_closing_wakes_the_reader_and_the_writer():
     async def body(near, far, nursery):
         async def expect_closed(wait, *arguments):
-            with pytest.raises(trio.ClosedResourceError):
+            # Users see the text in the errors of calls to other nodes.
+            with pytest.raises(trio.ClosedResourceError, match=r"this node closed the connection|already closed"):
                 await wait(*arguments)
 
         async with trio.open_nursery() as waiting:
