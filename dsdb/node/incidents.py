@@ -88,7 +88,8 @@ class Incidents:
 
     def note_crash(self) -> None:
         """Note that this node has restarted after a crash.  If all nodes crash together, no other event shows that."""
-        self._events.record("crash", RangeId(0), f"node {self._node_id} has restarted after a crash, a kill or a loss of power")
+        causes = "a crash, a kill or a loss of power, or a stop that it could not record, as on a full disk"
+        self._events.record("crash", RangeId(0), f"node {self._node_id} has restarted after {causes}")
 
     def note_reserve(self, is_reached: bool) -> None:
         """Note that this node's disk has only its reserve left, or has room again."""

@@ -199,6 +199,20 @@ def test_a_failover_is_an_event_and_a_wait_for_other_nodes_but_a_handover_is_nei
     simulate(cut_off)
 
 
+def test_the_event_of_a_crash_also_names_a_stop_on_a_full_disk() -> None:
+    events = []
+
+    class Log:
+        def record(self, kind: str, range_id: int, what: str) -> None:
+            events.append(what)
+
+    async def main() -> None:
+        Incidents(1, Log(), SimClock()).note_crash()
+
+    run_in_simulated_time(main)
+    assert "a stop that it could not record, as on a full disk" in events[0]
+
+
 def test_incidents_without_end_make_few_events() -> None:
     events = []
 
