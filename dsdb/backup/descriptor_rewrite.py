@@ -416,7 +416,8 @@ class DescriptorRewrite:
         for part in parts:
             if isinstance(part, TableDescriptor):
                 if is_there(part.schema_id, part.name):
-                    raise DuplicateTableError(f'relation "{part.name}" already exists')
+                    hint = "Rename or drop it first, or restore into another database: RESTORE TABLE ... INTO another_database."
+                    raise DuplicateTableError(f'relation "{part.name}" already exists', hint=hint)
                 primary, *indexes = [_replace(each, name=free(part.schema_id, each.name)) for each in (part.primary, *part.indexes)]
                 named.append(_replace(part, primary=primary, indexes=tuple(indexes)))
             else:

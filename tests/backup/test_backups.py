@@ -61,8 +61,9 @@ def test_a_backup_of_the_past_has_tables_that_were_dropped_or_emptied(connection
 
 def test_some_tables_are_restored_with_what_they_need(connection: Connection, tmp_path: Path) -> None:
     connection.execute(f"BACKUP INTO '{tmp_path}/b'; CREATE DATABASE some")
-    with pytest.raises(dsdb.ProgrammingError, match='relation "parent" already exists'):
+    with pytest.raises(dsdb.ProgrammingError, match='relation "parent" already exists') as refused:
         connection.execute(f"RESTORE TABLE parent FROM '{tmp_path}/b'")
+    assert "INTO another_database" in (refused.value.hint or "")
     with pytest.raises(dsdb.ProgrammingError, match='there is no table "public'):
         connection.execute(f"RESTORE TABLE other FROM '{tmp_path}/b'")
     connection.execute(
