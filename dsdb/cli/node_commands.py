@@ -65,12 +65,21 @@ def list_nodes(output_format: str, url: str) -> None:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
         print_rows(list(_COLUMNS.values()), [[node.get(name) for name in _COLUMNS] for node in nodes], output_format)
         members = [node for node in nodes if node.get("state") != "decommissioned"]
-        notes = list(address_notes(members))
+        notes = [*state_notes(members), *address_notes(members)]
         with contextlib.suppress(Error):  # without a quorum nobody knows
             stores = asking.records("SELECT * FROM system.stores ORDER BY node_id")
             notes += store_notes(store for store in stores if any(node["node_id"] == store["node_id"] for node in members))
         for note in notes:
             click.echo(note, err=True)
+
+
+def state_notes(nodes: Iterable[Mapping[str, object]]) -> Iterator[str]:
+    """Explain why the rows of system.nodes have no state."""
+    if any(node.get("state") is None for node in nodes):
+        yield (
+            'The columns "state" and "behind" are empty because the node that coordinates the cluster did not answer. '
+            "If most nodes are up, another one takes over: try again in a few seconds."
+        )
 
 
 def address_notes(nodes: Iterable[Mapping[str, object]]) -> Iterator[str]:

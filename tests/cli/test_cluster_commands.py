@@ -1,7 +1,9 @@
 """`dsdb node`, `dsdb range` and `dsdb debug` without a cluster: refused arguments, and the format of rows."""
 
 import json
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -100,3 +102,14 @@ def test_the_list_of_nodes_names_a_nearly_full_disk_that_still_takes_writes() ->
     stores = [{"node_id": node, "liveness": "live", "used_bytes": 100 << 20, "capacity_bytes": size} for node, size in capacities.items()]
     (note,) = store_notes(stores)
     assert note.startswith("The disk of node 1 has only 17 MiB left. Free some space. Inserts and updates fail while")
+
+
+@pytest.mark.parametrize("state", [None, "active"])
+def test_the_list_of_nodes_says_why_it_has_no_states(state: str | None, monkeypatch: pytest.MonkeyPatch) -> None:
+    nodes = [{"node_id": 1, "address": "a:1", "is_live": True, "state": state}]
+    session = SimpleNamespace(records=lambda query: nodes if "system.nodes" in query else [])
+    monkeypatch.setattr("dsdb.cli.node_commands.OperatorSession", lambda _: nullcontext(session))
+    result = CliRunner().invoke(main, ["node", "ls", "--format", "json", "dsdb://127.0.0.1:1"])
+    assert result.exit_code == 0, result.output
+    assert json.loads(result.stdout)[0]["state"] == state
+    assert ("did not answer" in result.stderr) == (state is None)
