@@ -9,6 +9,25 @@ theme:
   navigation_depth: 3
 markdown_extensions:
   - toc: {permalink: true}
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [.]
+          options:
+            extensions: [docs/site_hook.py]
+            docstring_style: null
+            heading_level: 3
+            show_root_heading: true
+            show_source: false
+            show_if_no_docstring: true
+            separate_signature: true
+            show_signature_annotations: true
+            merge_init_into_class: true
+            inherited_members: true
+            members_order: source
+            filters: ["!^_"]
 hooks: [docs/site_hook.py]
 exclude_docs: |
   site_hook.py
@@ -24,6 +43,7 @@ nav:
   - Coming from PostgreSQL: guides/postgresql.md
   - Guides:
       - Applications and tools: guides/applications.md
+      - Python: guides/python.md
       - Django: guides/django.md
       - SQLAlchemy: guides/sqlalchemy.md
       - Data frames: guides/data-frames.md
@@ -64,7 +84,7 @@ nav:
   - Reference:
       - The dsdb command: operations/commands.md
       - Settings: operations/settings.md
-      - Python API: guides/python.md
+      - Python API: reference/python.md
       - SQL: sql/README.md
       - Queries, writes and cursors: sql/queries.md
       - DuckDB's dialect: sql/duckdb.md

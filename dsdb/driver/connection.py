@@ -165,7 +165,7 @@ class Connection(ConnectionExtensions, Notifications):
 
     @property
     def isolation_level(self) -> str | Enum | None:
-        """The same for their isolation level: its name in SQL, or a member of psycopg's IsolationLevel."""
+        """The isolation level of later transactions: its name in SQL, a member of psycopg's IsolationLevel, or None for the default."""
         return self._isolation_level
 
     @isolation_level.setter
@@ -243,13 +243,14 @@ class Connection(ConnectionExtensions, Notifications):
         return self._wire.welcome.server_version
 
     def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> Cursor:
-        """Run a statement on a new cursor, and return the cursor."""
+        """Run a statement on a new cursor, and return the cursor.  parameters: as for `Cursor.execute`."""
         return self.cursor().execute(sql, parameters)
 
     def create_function(self, function: F, name: str | None = None, *, replace: bool = False, side_effects: bool = False) -> F:
         """Create a function in the database from the source and the type hints of a Python function, and return the latter.
 
-        It is vectorised if the hints are arrays.  side_effects: call it exactly for each row, with plpy.  Raises ProgrammingError.
+        It is vectorised if the hints are arrays.  name: its name in SQL, by default the Python name.  replace: use CREATE OR REPLACE.
+        side_effects: call it exactly for each row, with plpy.  Raises ProgrammingError.
         """
         from dsdb.driver.functions.definition import create_function_text
 
@@ -257,7 +258,10 @@ class Connection(ConnectionExtensions, Notifications):
         return function
 
     def scan_polars(self, sql: str, parameters: Parameters | None = None, *, partitions: int | None = None) -> "polars.LazyFrame":
-        """Return a lazy Polars frame of a query at the present snapshot.  The nodes apply its choice of columns and its simple filters."""
+        """Return a lazy Polars frame of a query at the present snapshot.  The nodes apply its choice of columns and its simple filters.
+
+        partitions: the greatest number of parts in which the result is read; by default one for each range.
+        """
         # Older versions lack the sources of plugins, or do not pass every filter on.
         library("polars", "scan_polars", version_min=(1, 31))
         from dsdb.driver.partitions.polars_frames import lazy_frame
@@ -271,6 +275,7 @@ class Connection(ConnectionExtensions, Notifications):
     ) -> Any:
         """Return a frame of Dask, whose workers connect as this user and read only the columns that they need.
 
+        partitions: the greatest number of the frame's partitions; by default one for each range.
         send_password: put the password into the tasks.  Otherwise other processes need DSDB_PASSWORD, ~/.pgpass or the certificate.
         """
         library("dask", "scan_dask")
@@ -319,7 +324,7 @@ class Connection(ConnectionExtensions, Notifications):
         """Call `work(connection)` in a transaction, commit it, and return the result of `work`.
 
         If this fails with SQLSTATE 40001, 40P01 or 53000, it is repeated after a random pause.  So `work` may run several times, and its
-        effects outside of the database must allow that.
+        effects outside of the database must allow that.  attempts_max: after so many attempts, the last error is raised.
         """
         return run_with_retries(self, work, attempts_max)
 

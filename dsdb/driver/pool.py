@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 class Pool:
-    """Connections to one target."""
+    """A pool that lends connections to threads.  It does not reset their sessions between borrowers."""
 
     def __init__(
         self,
@@ -43,6 +43,7 @@ class Pool:
         """Open the first connection, so that a wrong target is noticed at once.
 
         target, autocommit, password, options: as for `dsdb.connect`.  wait_s: how long `connection` waits for a free connection.
+        size_max: the greatest number of open connections.
         """
         check_size(size_max)
         self._target = parse_target(target, autocommit=autocommit, password=password, **options)

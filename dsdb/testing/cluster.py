@@ -77,7 +77,7 @@ class Cluster:
 
     @property
     def dsdb_url(self) -> str:
-        """The same for dsdb's own driver."""
+        """A dsdb:// URL of the default database that names all nodes, for dsdb's own driver."""
         return url_of("dsdb", [node.database.port for node in self.nodes])
 
     def isolate(self, *nodes: Node) -> None:

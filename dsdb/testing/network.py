@@ -30,7 +30,7 @@ UNKNOWN = 0
 
 
 class CutNetwork:
-    """The doors of a cluster's nodes, and the cut links."""
+    """The proxies between a cluster's nodes, which cut and delay links.  A link is a pair of node ids: sender and receiver."""
 
     def __init__(self) -> None:
         self.doors: list[Door] = []

@@ -41,7 +41,7 @@ _CANCELLED = "57014"
 class ChangeStream:
     """An iterator over Arrow record batches.  It has a session of its own, and ends with `close`, which any thread may call.
 
-    resolved: a timestamp as described above; None until the first round has ended.
+    resolved: the timestamp up to which all changes were returned; None until the first round has ended.
     """
 
     def __init__(self, connection: Any, table: str, since: int | None) -> None:
