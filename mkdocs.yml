@@ -24,8 +24,6 @@ plugins:
             show_if_no_docstring: true
             separate_signature: true
             show_signature_annotations: true
-            merge_init_into_class: true
-            inherited_members: true
             members_order: source
             filters: ["!^_"]
 hooks: [docs/site_hook.py]

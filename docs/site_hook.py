@@ -8,15 +8,17 @@ CODE = re.compile(r"`[^`]*`")
 TITLED_BLOCK = re.compile(r'^(```\w+) title="(.+)"$', re.MULTILINE)
 ARGUMENT = re.compile(r"(?:\A|(?<=\.)\s+)((?:[a-z_]+, )*[a-z_]+): ")
 """The start of a sentence that describes arguments or attributes, such as `lower, upper: None for no bound.`"""
+RAISES = re.compile(r"(?<=\.)\s+(?=Raises )")
 
 
 class ArgumentParagraphs(griffe.Extension):
-    """Gives each argument that a docstring describes a paragraph of its own."""
+    """Gives each argument that a docstring describes, and each sentence about its errors, a paragraph of its own."""
 
     def on_instance(self, *, obj: griffe.Object, **_: object) -> None:
         """Rewrite the docstring of an object that mkdocstrings has read."""
         if obj.docstring:
-            obj.docstring.value = ARGUMENT.sub(r"\n\n**`\1`**: ", obj.docstring.value).lstrip()
+            text = RAISES.sub("\n\n", obj.docstring.value)
+            obj.docstring.value = ARGUMENT.sub(r"\n\n**`\1`**: ", text).lstrip()
 
 
 def on_page_markdown(markdown: str, **_: object) -> str:
