@@ -180,3 +180,36 @@ def test_xml_and_yaml_have_the_content_of_json(connection: Connection, executor:
     root = ElementTree.fromstring(text(connection, f"EXPLAIN (ANALYZE, FORMAT XML) {query}"))
     assert root.findtext("{*}Query/{*}Plan/{*}Node-Type") == stages[0]["Plan"]["Node Type"]
     assert '<&"é' in "".join(root.itertext())
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "name ~ concat('(', '(n[1-2]+)', ')')",
+        "name ~ ('(' || '(n[1-2]+)' || ')')",
+        "name ~ ('n[' || 1 || lower('2]'))",
+        "regexp_count(name, '[1-' || '2]') = 1",
+    ],
+)
+def test_a_pattern_made_of_constants_needs_no_python(connection: Connection, condition: str) -> None:
+    connection.execute("SET executor = engine")
+    query = f"SELECT count(*) FROM t WHERE {condition}"
+    assert "Python" not in text(connection, f"EXPLAIN ANALYZE {query}")
+    assert connection.execute(query).fetchall() == [(sum(number % 7 in (1, 2) for number in range(ROWS)),)]
+
+
+def test_a_pattern_made_of_parameters_follows_each_run(connection: Connection) -> None:
+    connection.execute("SET executor = engine")
+    for condition in ("name ~ ('^n' || $1)", "name LIKE '%' || $1 || '%'"):
+        query = f"SELECT min(name), max(name) FROM t WHERE {condition}"
+        for value, name in (("1", "n1"), ("2", "n2"), (None, None), ("3", "n3")):
+            assert connection.execute(query, [value]).fetchall() == [(name, name)]
+
+
+@pytest.mark.parametrize("pattern", ["'(' || 'n'", "'n' || 1 / 0"])
+def test_a_pattern_made_of_constants_fails_only_for_a_row_that_needs_it(connection: Connection, pattern: str) -> None:
+    connection.execute("SET executor = engine")
+    query = f"SELECT count(CASE WHEN v < $1 THEN name ~ ({pattern}) END) FROM t"
+    assert connection.execute(query, [0]).fetchall() == [(0,)]
+    with pytest.raises(dsdb.DataError):
+        connection.execute(query, [1]).fetchall()
