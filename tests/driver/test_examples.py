@@ -35,8 +35,11 @@ PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 NAMES = {page.relative_to(ROOT / "docs").as_posix(): page for page in PAGES[1:]}
 WITH_OTHER_SERVERS = ("guides/postgresql.md", "guides/changefeeds.md")
 """Whole pages that have a test of their own."""
-WHOLE_PAGES = ("guides/tutorial.md", "guides/regions.md", *[name for name in NAMES if "<!-- test: dsdb start" in NAMES[name].read_text()])
-"""Pages whose examples build on each other.  The first two show how they start their nodes."""
+WHOLE_PAGES = (
+    *("guides/tutorial.md", "guides/regions.md", "guides/analytics.md"),
+    *[name for name in NAMES if "<!-- test: dsdb start" in NAMES[name].read_text()],
+)
+"""Pages whose examples build on each other.  The first three show how they start their nodes."""
 RUN_ELSEWHERE = (
     *("operations/deployment.md", "operations/cores.md", "operations/services.md", "operations/proxies.md"),
     *("guides/pytest.md", "internals/optimiser.md"),
