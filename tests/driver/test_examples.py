@@ -41,6 +41,7 @@ WHOLE_PAGES = (
 )
 """Pages whose examples build on each other.  The first three show how they start their nodes."""
 RUN_ELSEWHERE = (
+    "operations/production.md",
     *("operations/deployment.md", "operations/cores.md", "operations/services.md", "operations/proxies.md"),
     *("guides/pytest.md", "internals/optimiser.md"),
 )
