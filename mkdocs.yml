@@ -45,6 +45,7 @@ nav:
       - Django: guides/django.md
       - SQLAlchemy: guides/sqlalchemy.md
       - Data frames: guides/data-frames.md
+      - Analytics on a cluster: guides/analytics.md
       - Large results: guides/large-results.md
       - A notebook: guides/notebook.md
       - Slow queries: guides/slow-queries.md
@@ -56,6 +57,7 @@ nav:
       - Publications: guides/publications.md
       - Testing with pytest: guides/pytest.md
   - Deployment:
+      - A production cluster: operations/production.md
       - Starting nodes: operations/deployment.md
       - systemd, Docker, Kubernetes: operations/services.md
       - Hosts, HAProxy, PgBouncer: operations/proxies.md
