@@ -113,8 +113,9 @@ class Placements:
         self._tables = _SpanPlacements([(span, resolved(*ids)) for span, ids in _table_spans(ruled, parents or {})])
         self._placed = self._databases.placed + self._tables.placed
         self._bounds = sorted({key for span, _ in self._placed for key in span})
-        most = max([self.default.replicas, *[placement.replicas for _, placement in self._placed]])
-        self._system = msgspec.structs.replace(self.default, replicas=most)
+        self.replicas_max = max([self.default.replicas, *[placement.replicas for _, placement in self._placed]])
+        """The most replicas that any range should have."""
+        self._system = msgspec.structs.replace(self.default, replicas=self.replicas_max)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Placements) and (self.default, self._placed) == (other.default, other._placed)

@@ -353,7 +353,7 @@ def _refusal_by_hosts(view: ClusterView, node_id: NodeId) -> str | None:
     keepers = [store for store in view.stores.values() if store.keeps_replicas]
     hosts = {store.host for store in keepers if store.node_id != node_id}
     left = f"without node {node_id} the cluster has {counted(len(hosts), 'node')}"
-    if len(hosts) < REPLICAS <= len({store.host for store in keepers}):
+    if view.placements.replicas_max >= REPLICAS and len(hosts) < REPLICAS <= len({store.host for store in keepers}):
         return f"{left}, too few for {REPLICAS} replicas of each range: add a node first"
     needed = max((len(range_view.desc.voters) for range_view in view.ranges.values()), default=1)
     if len(hosts) < needed and len(hosts) < REPLICAS:

@@ -123,6 +123,15 @@ def test_a_refused_decommission_names_the_dead_members() -> None:
     assert refusal_of(view, NodeId(4), NodeState.DECOMMISSIONING) is None
 
 
+def test_a_cluster_may_shrink_below_three_nodes_if_no_range_wants_three_replicas() -> None:
+    def refused(*placements: str) -> str | None:
+        view, _ = parse(["store 1", "store 2", "store 3", *placements])
+        return refusal_of(view, NodeId(3), NodeState.DECOMMISSIONING)
+
+    assert refused("placement 0 replicas=1") is None
+    assert "too few for 3 replicas" in str(refused("placement 0 replicas=1", "placement 5 replicas=3"))
+
+
 def test_a_node_that_a_constraint_needs_cannot_be_decommissioned() -> None:
     stores = [f"store {number} region={'eu' if number < 4 else 'us'}" for number in range(1, 8)]
 
