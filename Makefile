@@ -1,4 +1,4 @@
-# Needs only Python 3.11+ and make.  `make help` prints the lines with `##`; docs/internals/testing.md says more.
+# Needs only Python 3.14 and make.  `make help` prints the lines with `##`; docs/internals/testing.md says more.
 VENV := .venv
 BIN := $(VENV)/bin
 RUN := $(BIN)/python -m
@@ -20,7 +20,7 @@ endif
 
 ## Start
 
-setup: $(STAMP) ## create .venv with the fastest Python that is found, or with PYTHON=python3.12
+setup: $(STAMP) ## create .venv with the fastest Python 3.14 that is found, or with PYTHON=/path/to/python
 
 help: ## list the targets
 	@echo 'make TARGET [ARGS="--minutes 10 --seed 1"]; ARGS=--help lists the options of a search or a benchmark'
@@ -57,8 +57,6 @@ oldest: $(STAMP)-uv $(STAMP)-clients ## the quick tests with the oldest version 
 	$(RUN) uv pip install --quiet --python $(OLDEST) --resolution lowest-direct --editable '.[async,kafka,pandas,polars,postgres,sqlalchemy]'
 	$(RUN) uv pip install --quiet --python $(OLDEST) --editable '.[dev]'
 	$(OLDEST)/bin/python $(PYTEST) -m "not long" $(ARGS)
-	$(RUN) uv pip install --quiet --python $(OLDEST) polars==1.31.0 dask==2025.1.0 distributed==2025.1.0
-	$(OLDEST)/bin/python $(PYTEST) tests/driver/test_lazy_frames.py tests/driver/test_examples.py -k "lazy_frames or large-results"
 
 scripts: $(STAMP) ## all golden scripts of statements over PostgreSQL's protocol, through node 3 of a cluster
 	DSDB_ALL_SCRIPTS=1 $(BIN)/pytest tests/sql/test_scripts_over_protocol.py $(ARGS)

@@ -122,7 +122,7 @@ class ClientPool:
             raise ClientFailed(f"{self.contender.label}: a client did not answer for {timeout_s:.0f} s")
         try:
             answer = pipe.recv_bytes()
-        except (EOFError, ConnectionResetError):
+        except EOFError, ConnectionResetError:
             raise ClientFailed(f"{self.contender.label}: a client process ended") from None
         if answer[:1] == b"!":
             raise ClientFailed(f"{self.contender.label}: {answer[1:].decode()}")
@@ -151,7 +151,7 @@ def _client_main(spec: ClientSpec, pipe: Connection) -> None:
             report, base = run_slice(client, order, base)
             pipe.send_bytes(msgspec.msgpack.encode(report))
         client.close()
-    except (BrokenPipeError, ConnectionResetError, KeyboardInterrupt):
+    except BrokenPipeError, ConnectionResetError, KeyboardInterrupt:
         pass  # the pool has ended
     except Exception as error:  # the root of a client process: the pool reports the error
         pipe.send_bytes(f"!{type(error).__name__}: {error}".encode())

@@ -16,8 +16,8 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-OLDEST, NEWEST = (3, 11), (3, 14)
-"""Versions that dsdb is tested with."""
+VERSION = "3.14"
+"""The version that dsdb needs, as in `.python-version`."""
 PLACES = (
     "/usr/bin",
     "/usr/local/bin",
@@ -28,7 +28,6 @@ PLACES = (
 )
 TURNS = 100
 """The interpreters take short turns, because the speed of a shared machine changes from moment to moment, by more than they differ."""
-NEARLY = 1.15
 
 
 class _Counter:
@@ -50,7 +49,7 @@ def seconds() -> float:
 
 
 def _is_suitable(python: Path) -> bool:
-    check = f"import ensurepip, sqlite3, ssl, sys, venv; sys.exit(not {OLDEST} <= sys.version_info[:2] <= {NEWEST})"
+    check = f"import ensurepip, sqlite3, ssl, sys, venv; sys.exit(not sys.version.startswith('{VERSION}.'))"
     try:
         return subprocess.run([python, "-c", check], stdin=subprocess.DEVNULL, capture_output=True, timeout=20).returncode == 0
     except (OSError, subprocess.SubprocessError):
@@ -88,7 +87,7 @@ def _suitable_in(places: Sequence[str]) -> list[Path]:
     for place in places:
         root, _, pattern = str(Path(place).expanduser()).partition("*")
         for folder in Path(root).glob("*" + pattern) if pattern else [Path(root)]:
-            found |= {python.resolve() for minor in range(OLDEST[1], NEWEST[1] + 1) for python in folder.glob(f"python3.{minor}")}
+            found |= {python.resolve() for python in folder.glob(f"python{VERSION}")}
     return [python for python in found if _is_suitable(python)]
 
 
@@ -103,12 +102,6 @@ def compare(measures: Mapping[Path, Callable[[], float]]) -> list[tuple[float, P
     return sorted((ratio, python) for ratio, python in medians if ratio < math.inf)
 
 
-def choose(found: list[tuple[float, Path]]) -> Path:
-    """Return the oldest version among those that are nearly the fastest: differences of a few per cent are chance."""
-    near = [python for taken, python in found if taken <= NEARLY * found[0][0]]
-    return min(near, key=lambda python: python.name)
-
-
 def main() -> None:
     """Run the command line."""
     if "--turns" in sys.argv:
@@ -118,11 +111,11 @@ def main() -> None:
     found = find()
     if not found:
         sys.exit(
-            f"dsdb needs Python {OLDEST[0]}.{OLDEST[1]} to {NEWEST[0]}.{NEWEST[1]} with venv and ensurepip (Debian: python3-venv). "
+            f"dsdb needs Python {VERSION} with venv and ensurepip (Debian: python3-venv). "
             f"None was found; this is {sys.version.split()[0]}. Put one on PATH, or run make with PYTHON=/path/to/python."
         )
     if "--best" in sys.argv:
-        print(choose(found))
+        print(found[0][1])
         return
     for taken, python in found:
         print(f"{taken / found[0][0]:5.2f} × the time  {python}")

@@ -303,5 +303,5 @@ def _client_main(url: str, mix: Mix, number: int, pipe: Pipe) -> None:
             tally = client.run(pipe, interval_s, start_at)
             pipe.recv()  # the order to end
             pipe.send_bytes(msgspec.msgpack.encode(tally))
-    except (EOFError, BrokenPipeError, ConnectionResetError, KeyboardInterrupt):
+    except EOFError, BrokenPipeError, ConnectionResetError, KeyboardInterrupt:
         pass  # the pool has ended

@@ -20,7 +20,6 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from statistics import median
-from typing import TypeVar
 
 import click
 
@@ -30,8 +29,6 @@ from bench.machine import memory_mib, other_load, read_machine
 from bench.sides.port import end_servers_on_sigterm
 from dsdb.cli.processes import ProcessCluster
 from dsdb.driver.connection import Connection
-
-T = TypeVar("T")
 
 FEW, RESTARTED_FEW = 10, 100
 BATCH = 500
@@ -148,7 +145,7 @@ class Side:
             node.kill()
 
 
-def until_it_works(call: Callable[[], T]) -> T:
+def until_it_works[T](call: Callable[[], T]) -> T:
     """Retry after operational errors, for PATIENCE_S at most."""
     deadline = time.monotonic() + PATIENCE_S
     while True:

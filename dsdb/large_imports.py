@@ -178,7 +178,7 @@ class _StandIn:
         return self._value
 
 
-def deferrable_pattern(pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
+def deferrable_pattern[AnyStr: (bytes, str)](pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
     """Compile a regular expression, perhaps at its first use.  Use only the result's attributes: the functions of `re` may refuse it."""
     return cast("re.Pattern[AnyStr]", _DeferredPattern(pattern, flags)) if _is_deferring else re.compile(pattern, flags)
 

@@ -46,7 +46,7 @@ def scalar_row(cursor: Described) -> RowMaker[Any]:
     return itemgetter(0)
 
 
-def kwargs_row(make: Callable[..., T]) -> Callable[[Described], RowMaker[T]]:
+def kwargs_row[T](make: Callable[..., T]) -> Callable[[Described], RowMaker[T]]:
     """Return a factory that calls a function with a keyword argument for each column."""
 
     def factory(cursor: Described) -> RowMaker[T]:
@@ -56,12 +56,12 @@ def kwargs_row(make: Callable[..., T]) -> Callable[[Described], RowMaker[T]]:
     return factory
 
 
-def class_row(cls: type[T]) -> Callable[[Described], RowMaker[T]]:
+def class_row[T](cls: type[T]) -> Callable[[Described], RowMaker[T]]:
     """Return a factory for a dataclass, or another class that takes the columns as keyword arguments."""
     return kwargs_row(cls)
 
 
-def args_row(make: Callable[..., T]) -> Callable[[Described], RowMaker[T]]:
+def args_row[T](make: Callable[..., T]) -> Callable[[Described], RowMaker[T]]:
     """Return a factory that calls a function with a positional argument for each column."""
     return lambda cursor: lambda values: make(*values)
 

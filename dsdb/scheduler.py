@@ -23,13 +23,12 @@ Not here: finding out that the loop is idle (`dsdb.env.poller`); the rests of wo
 (`dsdb.env.traffic`).
 """
 
-import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol, TypeAlias
 
 import msgspec
 import trio
@@ -47,10 +46,7 @@ FORGOTTEN_SLICES_PER_S = 50.0
 """The account of a task that is no statement forgets slices at this rate.  So a task that does a little now and then stays short."""
 STEP_MAX_S = 0.2
 """A longer time between two turns calls for no longer rest, because the work has probably waited."""
-GATES_SHORT_WORK = sys.version_info < (3, 12)
-"""Later versions rewrite the bytecode of all threads for each profile hook, which only long work is worth."""
 
-T = TypeVar("T")
 Pause: TypeAlias = Callable[[Callable[[float], bool], int], bool]
 """Gets a timed wait for an idle loop and the number of threads, and waits.  Returns False if the thread has earned a slice instead."""
 
@@ -79,7 +75,7 @@ class IdleLoop(Protocol):
     async def wait_idle(self) -> bool:
         """Wait until nothing else is ready.  Waiters continue one at a time, the oldest first."""
 
-    def run_gated(self, compute: Callable[[], T], pause: Pause) -> T:
+    def run_gated[T](self, compute: Callable[[], T], pause: Pause) -> T:
         """Call a function in a worker thread, which calls `pause` whenever the loop has work (`dsdb.env.thread_gate`)."""
 
 
@@ -116,7 +112,7 @@ async def turn(*, is_long: bool = False, is_urgent: bool = False) -> None:
         await scheduler.next_slice(is_long=is_long, is_urgent=is_urgent)
 
 
-async def in_turn(run: Callable[[Callable[[], T]], Awaitable[T]], compute: Callable[[], T], *, holds_gil: bool = False) -> T:
+async def in_turn[T](run: Callable[[Callable[[], T]], Awaitable[T]], compute: Callable[[], T], *, holds_gil: bool = False) -> T:
     """Have `run` call a function in a thread, at the charge of the current work.  Long work first waits for its turn.
 
     holds_gil: the function runs mostly Python code, so it cannot run beside the loop, and has to pause for it.
@@ -144,7 +140,7 @@ async def in_turn_by_processor(run: Callable[[Callable[[], None]], Awaitable[Non
         work.resumed_at = max(work.resumed_at, scheduler.now() - used_s)
 
 
-def charged(compute: Callable[[], T], *, holds_gil: bool = False) -> Callable[[], T]:
+def charged[T](compute: Callable[[], T], *, holds_gil: bool = False) -> Callable[[], T]:
     """Wrap a function that another thread will call, so that its processor time counts as slices of the current work."""
     if (scheduler := CURRENT.scheduler) is None:
         return compute
@@ -240,7 +236,7 @@ class Scheduler:
     def _end_slice(self) -> None:
         self.task = None
 
-    def compute(self, work: Work, compute: Callable[[], T], holds_gil: bool) -> T:
+    def compute[T](self, work: Work, compute: Callable[[], T], holds_gil: bool) -> T:
         """Call a function in a worker thread, at the charge of some work."""
         began = time.thread_time()
 
@@ -248,9 +244,6 @@ class Scheduler:
             return work.slices + (time.thread_time() - began) / SLICE_S
 
         def pause(wait_idle: Callable[[float], bool], threads: int) -> bool:
-            if slices() < FREE_SLICES:
-                return wait_idle(threads * SLICE_S)
-            work.slices = max(work.slices, FREE_SLICES)  # the loop learns it before the function returns
             paused_at = self.now()
             is_idle = (wait_idle if self.share == 1 else threading.Event().wait)(threads * SLICE_S * (1 / self._share_min - 1))
             now = self.now()
@@ -259,7 +252,8 @@ class Scheduler:
                 work.resumed_at = now  # it has rested for its time so far
             return is_idle
 
-        is_gated = holds_gil and self._is_steady and (GATES_SHORT_WORK or work.slices >= FREE_SLICES)
+        # Each profile hook makes Python rewrite the bytecode of all threads, which only long work is worth.
+        is_gated = holds_gil and self._is_steady and work.slices >= FREE_SLICES
         try:
             return self._loop.run_gated(compute, pause) if is_gated and threading.get_ident() != self._loop_thread else compute()
         finally:

@@ -5,7 +5,7 @@ environment.  A bug of dsdb becomes InternalError, which only the root of a sess
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, ClassVar, Protocol, TypeVar
+from typing import TYPE_CHECKING, ClassVar, Protocol
 
 if TYPE_CHECKING:
     from dsdb.sql.notice import Notice
@@ -62,10 +62,7 @@ class SqlError(Exception):
             self.context = line if self.context is None else f"{self.context}\n{line}"
 
 
-ErrorT = TypeVar("ErrorT", bound=SqlError)
-
-
-def concerning(error: ErrorT, table: NamedTable, *, column: str | None = None, constraint: str | None = None) -> ErrorT:
+def concerning[ErrorT: SqlError](error: ErrorT, table: NamedTable, *, column: str | None = None, constraint: str | None = None) -> ErrorT:
     """Return an error with the names of what it is about."""
     error.table, error.schema_id, error.column, error.constraint = table.name, table.schema_id, column, constraint
     return error

@@ -14,18 +14,17 @@ Not here: the form in rows, Arrow and DuckDB (`encoding.array_header`).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import msgspec
 
 DIMENSIONS_MAX = 6
 """As in PostgreSQL."""
 
-T = TypeVar("T")
 Numbers: TypeAlias = tuple[int, ...]
 
 
-class ShapedArray(msgspec.Struct, Generic[T], frozen=True):
+class ShapedArray[T](msgspec.Struct, frozen=True):
     """An array that is not flat.  lengths, firsts: the size and the first subscript of each dimension.
 
     It is no tuple, and a map in msgpack, so that no reader takes it for a flat array.

@@ -17,7 +17,7 @@ Not here: which values a range must have (`dsdb.store.state.value_references`).
 import hashlib
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeVar, cast
+from typing import cast
 
 from dsdb.storage.encoding import references
 from dsdb.storage.encoding.references import DIGEST_BYTES, has_references, may_have_references
@@ -30,8 +30,6 @@ BLOCK = Family.BLOCK
 DIRECTORY, PAYLOADS = KEY_MAX + b"\x01", KEY_MAX + b"\x02"
 _SIZE_BYTES = 4
 _LISTED_AT_ONCE = 512
-
-Row = TypeVar("Row", bound=bytes | None)
 
 
 def spans(span: Span) -> list[Span]:
@@ -85,7 +83,9 @@ def lost(name: bytes) -> CorruptionError:
     return CorruptionError(f"a large value of the row at key {owner_of(name).hex()} is missing")
 
 
-def expand_rows(reader: Reader, rows: Sequence[Row], wanted: WantedColumns = None, bytes_max: int = sys.maxsize) -> list[Row]:
+def expand_rows[Row: bytes | None](
+    reader: Reader, rows: Sequence[Row], wanted: WantedColumns = None, bytes_max: int = sys.maxsize
+) -> list[Row]:
     """Return rows of tables with their wanted large values: the first ones that fit into a size, and at least one.
 
     Raises CorruptionError.

@@ -14,7 +14,7 @@ import linecache
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 LINES_MAX = 120
 """A longer function is continued in others.  Python compiles this many lines in some milliseconds, and holds the GIL meanwhile."""
@@ -27,8 +27,6 @@ TEXTS_MAX = 4_096
 UNCOMPILED_CALLS = 2
 """Calls of a `LateFunction` before it is compiled.  Many plans run only once."""
 
-A = TypeVar("A")
-R = TypeVar("R")
 
 _makers: dict[str, Callable[..., Any]] = {}
 """For each text, the function that takes the bound values and returns the closure."""
@@ -116,7 +114,7 @@ class Source:
         return (_makers.get(key) or _compile(key, self._name))(*self._values)
 
 
-class LateFunction(Generic[A, R]):
+class LateFunction[A, R]:
     """A function that is written and compiled only if it is called often.  general: gives the same results more slowly."""
 
     __slots__ = ("_calls", "_compile", "_general", "compiled")

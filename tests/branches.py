@@ -95,13 +95,11 @@ def read_sources() -> dict[str, str]:
 
 
 def _settings(data_file: Path) -> str:
-    # `sys.monitoring` measures branches since 3.14, and keeps no stack.  A tracer keeps one, and must know of the explorer's greenlets.
-    core = "core = sysmon" if sys.version_info >= (3, 14) else "concurrency = thread,greenlet"
     # Links are resolved, so `dsdb/sql/…` counts as `sql/…`.
     included = ",".join(f"{ROOT / folder}/*" for folder in FOLDERS)
     return f"""[run]
 branch = true
-{core}
+core = sysmon
 data_file = {data_file}
 include = {included}
 patch = subprocess,_exit

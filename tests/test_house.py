@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.house_rules import RULES
-from tests.house_rules.characters import errors_are_ascii, possessive_groups_are_guarded, readers_know_only_ascii, unicode_has_one_version
+from tests.house_rules.characters import errors_are_ascii, readers_know_only_ascii, unicode_has_one_version
 from tests.house_rules.compiler import (
     facts_are_declared,
     only_the_binder_reads_parse_trees,
@@ -126,7 +126,6 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (no_file_imports_a_test, "tests/a.py", "from test_b import run", 2),
     (no_file_imports_a_test, "bench/a.py", "def f():\n    from tests.sql import test_b", 3),
     (errors_are_ascii, "sql/a.py", 'raise SqlError("no", hint=f"Write {1} …")', 2),
-    (possessive_groups_are_guarded, "sql/a.py", 'PATTERN = r"a(?:-a+)*+"', 2),
     (unicode_has_one_version, "sql/types/a.py", "import unicodedata", 2),
     (unicode_has_one_version, "sql/table/a.py", "KEY = TEXT.lower()", 2),
     (unicode_has_one_version, "sql/types/a.py", "KEYS = pc.utf8_lower(TEXTS)", 2),

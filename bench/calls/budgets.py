@@ -1,13 +1,10 @@
-"""The budgets of bytecodes.  Each is a count under Python 3.11, which later code may exceed by 3 %."""
+"""The budgets of bytecodes.  Each is a count under Python 3.14, which later code may exceed by 3 %."""
 
-import sys
 from pathlib import Path
 
 FILE = Path(__file__).with_name("budgets.txt")
 HEADING = "case              one node    remote"
-IS_REFERENCE = sys.version_info[:2] == (3, 11)
-"""Other versions compile the same source to other bytecodes, so they only check the budgets roughly."""
-RATIO_MIN, RATIO_MAX = (0.9, 1.03) if IS_REFERENCE else (0.5, 1.2)
+RATIO_MIN, RATIO_MAX = 0.9, 1.03
 """Bounds of a count divided by its budget."""
 
 

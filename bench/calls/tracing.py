@@ -9,9 +9,6 @@ from collections.abc import Iterator
 from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
-_IS_312 = sys.version_info[:2] == (3, 12)
-"""Python 3.12 crashes if a frame that traces bytecodes runs in a thread without a trace function."""
-
 
 class Call:
     """One call or resumption."""
@@ -32,8 +29,6 @@ class Call:
     def _count(self, frame: FrameType, event: str, _argument: object) -> Any:
         if event == "opcode":
             self.bytecodes += 1
-        elif event == "return" and _IS_312:
-            frame.f_trace_opcodes = False  # a coroutine may be resumed after `leave`
         return self._count
 
 
@@ -59,10 +54,6 @@ class Tracer:
         """Of the node that ran last.  Worker threads count for it."""
 
     def __enter__(self) -> "Tracer":
-        # Python 3.12 reports bytecodes only if some frame has asked for them before a trace function is set.
-        if _IS_312:
-            never_run: Any = _stack(None)
-            never_run.gi_frame.f_trace_opcodes = True
         threading.settrace(self._trace)
         return self
 
@@ -81,9 +72,6 @@ class Tracer:
 
     def leave(self) -> None:
         """Stop tracing this thread."""
-        if _IS_312:
-            for frame in _stack(sys._getframe()):
-                frame.f_trace_opcodes = False
         sys.settrace(None)
 
     @contextlib.contextmanager

@@ -103,7 +103,7 @@ def count_allocations() -> Callable[[], int]:
         source.write_text(_ALLOCATIONS)
         try:
             subprocess.run(["cc", "-shared", "-fPIC", "-O2", "-o", library, source], check=True, capture_output=True)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             return lambda: 0
         loaded = ctypes.PyDLL(str(library))
     loaded.install()

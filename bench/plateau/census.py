@@ -35,6 +35,6 @@ def _attributes(owner: object) -> Iterator[tuple[str, object]]:
     for name in (*slots, "__dict__"):
         try:
             value = object.__getattribute__(owner, name)
-        except (AttributeError, TypeError):  # the slot is empty, or `dataclass` has replaced its class
+        except AttributeError, TypeError:  # the slot is empty, or `dataclass` has replaced its class
             continue
         yield from list(value.items()) if name == "__dict__" else [(name, value)]

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 Statement: TypeAlias = tuple[Any, ...]
 Rows: TypeAlias = Sequence[Sequence[str]]
-Transaction: TypeAlias = Generator[Statement, Rows, None]
+Transaction: TypeAlias = Generator[Statement, Rows]
 
 BEGIN, COMMIT, ROLLBACK = ("BEGIN",), ("COMMIT",), ("ROLLBACK",)
 CONFLICTS = ("40001", "40P01")

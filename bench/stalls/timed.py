@@ -101,7 +101,7 @@ class TimedWatch:
             late_s = time.monotonic() - due_at - (queued_s - queued_before_s)
             before, used = used, self._times_of(set(threading.enumerate()) - {threading.current_thread(), threading.main_thread()})
             working = {thread: time_s - before[thread] for thread, time_s in used.items() if time_s > before.get(thread, time_s)}
-            frames = _frames() if working else {}
+            frames = sys._current_frames() if working else {}
             for thread, used_s in working.items():
                 if (loop := self._loops.get(thread.ident)) is not None:
                     loop.samples[stack_of(frames.get(thread.ident or 0))] += int(used_s * 1e6)
@@ -120,14 +120,3 @@ class TimedWatch:
 
 def _computes(frame: FrameType | None) -> bool:
     return frame is not None and not frame.f_globals["__name__"].startswith(("threading", "trio"))
-
-
-def _frames() -> dict[int, FrameType]:
-    # Python 3.11 can deadlock if the garbage collector runs meanwhile.
-    collects = gc.isenabled()
-    gc.disable()
-    try:
-        return sys._current_frames()
-    finally:
-        if collects:
-            gc.enable()

@@ -21,7 +21,7 @@ def main() -> None:
         counts[SENT_BYTES] += len(data)
         send(queue, data)
 
-    def counted_download(peers: Peers, node_id: NodeId, method: Method[Any, None], request: object) -> AsyncGenerator[bytes, None]:
+    def counted_download(peers: Peers, node_id: NodeId, method: Method[Any, None], request: object) -> AsyncGenerator[bytes]:
         counts[SENT_BYTES] += len(method.encode(request))
         return download(peers, node_id, method, request)
 

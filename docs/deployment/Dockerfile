@@ -1,5 +1,5 @@
 # From the root of the repository: docker build -f docs/deployment/Dockerfile -t dsdb .
-FROM python:3.12-slim
+FROM python:3.14-slim
 # `dsdb migrate` needs pg_dump.
 RUN apt-get update && apt-get install -y --no-install-recommends tini postgresql-client && rm -rf /var/lib/apt/lists/*
 COPY pyproject.toml README.md LICENSE /src/

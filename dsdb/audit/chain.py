@@ -57,5 +57,5 @@ def check_lines(lines: Iterable[bytes]) -> CheckedFile:
 def _previous(text: bytes) -> str:
     try:
         return str(msgspec.json.decode(text)["previous"])
-    except (msgspec.DecodeError, KeyError, TypeError):
+    except msgspec.DecodeError, KeyError, TypeError:
         raise BrokenChainError("line 1 is not the begin of an audit log") from None

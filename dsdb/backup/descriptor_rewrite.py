@@ -17,7 +17,6 @@ Invariants:
 
 from collections.abc import Collection, Mapping, Sequence
 from itertools import count
-from typing import TypeVar
 
 import msgspec
 
@@ -69,7 +68,6 @@ from dsdb.sql.types.enum_labels import EnumLabels
 
 MARK = " (restoring)"
 """Ends the name of a database until it is complete."""
-_PartT = TypeVar("_PartT", bound=Part)
 _OVERLOADED = (RoutineDescriptor, OperatorDescriptor)
 _replace = msgspec.structs.replace
 
@@ -297,7 +295,7 @@ class DescriptorRewrite:
             self._types[labels.type_id], self.ids[labels.type_id] = found, found.type_id
         return new
 
-    def _with_labels(self, part: _PartT) -> _PartT:
+    def _with_labels[PartT: Part](self, part: PartT) -> PartT:
         """Give the labels in a table's expressions the numbers that they have in the target's types.  Raises SqlErrors."""
         old = {labels.type_id: labels for labels in self._definitions.database.types}
         if not isinstance(part, TableDescriptor | Member):

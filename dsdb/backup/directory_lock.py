@@ -90,7 +90,7 @@ class _FileLock:
         self._folder.make()
         try:
             self._descriptor = _locked_file(path)
-        except (BlockingIOError, FileNotFoundError):
+        except BlockingIOError, FileNotFoundError:
             raise in_use(self._folder) from None
         except OSError as error:
             if error.errno not in (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP):

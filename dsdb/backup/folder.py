@@ -106,7 +106,7 @@ class BackupFolder(Folder):
             return data
         try:
             return AESGCM(derived_key(self.key, _PURPOSE)).decrypt(pieces[:_NONCE_BYTES], pieces[_NONCE_BYTES:], name.encode())
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise InvalidParameterError(f"the key is not that of the backup in {self.name}, or {name} was changed") from None
 
     def parquet_encryption(self) -> Any:
@@ -123,7 +123,7 @@ def _parquet(function: str) -> Any:
         from pyarrow.parquet import encryption
 
         return getattr(encryption, function)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         raise FeatureNotSupportedError(
             "this node's pyarrow cannot encrypt backups", hint="Install a newer one: pip install --upgrade pyarrow"
         ) from None

@@ -9,7 +9,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -21,8 +21,6 @@ from dsdb.sql.catalog.stored import texts
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.errors import DataCorruptedError
-
-T = TypeVar("T")
 
 OBJECT_FIELDS = frozenset(
     {"database_id", "schema_id", "table_id", "sequence_id", "type_id", "parent_id", "owner_table_id", "referenced_by", "inherits_from"}
@@ -72,7 +70,7 @@ class NewIds:
         self._owner_id = owner_id
         self._replace = replace
 
-    def renumbered(self, value: T) -> T:
+    def renumbered[T](self, value: T) -> T:
         """Return a value with new ids, and without the entries of roles that have none.  Raises DataCorruptedError."""
         made: T = self._renumbered(value)
         return made

@@ -11,7 +11,6 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import ParamSpec, TypeVar
 
 import pyarrow as pa
 import trio
@@ -26,9 +25,6 @@ from dsdb.sql.errors import (
     InvalidDataError,
     SqlError,
 )
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 THREADS_MAX = 8
 """Threads of one event loop for all its backups."""
@@ -71,7 +67,7 @@ def check_cancelled() -> bool:
     return True
 
 
-async def in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:
+async def in_thread[**P, T](work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:
     """Call a function that reads or writes files.  Raises SqlError.
 
     *Cancellation*: waits until the function returns, or until it calls `check_cancelled`, as operations on object stores do.

@@ -2,12 +2,8 @@
 
 import os
 from collections.abc import Callable
-from typing import TypeVar
 
 import click
-
-CommandT = TypeVar("CommandT", bound=Callable[..., object])
-
 
 VARIABLES = ("DSDB_CERTS_DIR", "DSDB_SSLMODE", "DSDB_SSLROOTCERT", "DSDB_SSLCERT", "DSDB_SSLKEY")
 """Environment variables that the driver reads."""
@@ -19,7 +15,7 @@ def forget_certificates() -> None:
         os.environ.pop(name, None)
 
 
-def certs_dir_option(command: CommandT) -> CommandT:
+def certs_dir_option[CommandT: Callable[..., object]](command: CommandT) -> CommandT:
     """Add the option.  It sets the environment variable that the driver reads."""
     return click.option(
         "--certs-dir",

@@ -2,17 +2,15 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from dsdb.storage.encryption.secret_key import KeySource
 from dsdb.storage.errors import StorageError
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def key_options(prefix: str, file_help: str) -> Callable[[F], F]:
+def key_options[F: Callable[..., Any]](prefix: str, file_help: str) -> Callable[[F], F]:
     """Add --…key-file and --…key-command to a command."""
 
     def add(command: F) -> F:

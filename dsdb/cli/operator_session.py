@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -17,7 +17,6 @@ from dsdb.cli.url_options import DEFAULT_URL, check_url
 if TYPE_CHECKING:
     from dsdb.driver.connection import Connection
 
-CommandT = TypeVar("CommandT", bound=Callable[..., object])
 
 EXIT_REFUSED, EXIT_NO_ANSWER, EXIT_INTERRUPTED = 1, 2, 130
 FORMATS = ("table", "csv", "json")
@@ -32,14 +31,14 @@ WHY_S = 4.0
 """After so long without progress, the reason is shown."""
 
 
-def url_options(command: CommandT) -> CommandT:
+def url_options[CommandT: Callable[..., object]](command: CommandT) -> CommandT:
     """Add --url and --certs-dir."""
     text = "dsdb://user@host:7432[,host:7432 …] of nodes that stay in service."
     option = click.option("--url", default=DEFAULT_URL, show_default=True, callback=check_url, help=text)
     return option(certs_dir_option(command))
 
 
-def format_option(command: CommandT) -> CommandT:
+def format_option[CommandT: Callable[..., object]](command: CommandT) -> CommandT:
     """Add --format."""
     text = "For people, or for programs."
     return click.option("--format", "output_format", type=click.Choice(FORMATS), default="table", show_default=True, help=text)(command)

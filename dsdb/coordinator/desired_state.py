@@ -7,7 +7,6 @@ The row of a database, schema or table is removed with it.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -29,7 +28,6 @@ from dsdb.txn import TransactionFactory
 with deferrable_imports():
     from dsdb.sql.catalog.placed_objects import parents_of
 
-T = TypeVar("T")
 
 _ROWS = 1000
 _ENCODE = msgspec.msgpack.Encoder().encode
@@ -85,7 +83,7 @@ async def _parents_of_tables(catalog: Catalog, database_ids: Sequence[int]) -> d
     return parents
 
 
-async def _read(router: Router, tag: str, decoder: "msgspec.msgpack.Decoder[T]") -> dict[int, T]:
+async def _read[T](router: Router, tag: str, decoder: "msgspec.msgpack.Decoder[T]") -> dict[int, T]:
     prefix = system_key(tag)
     found: dict[int, T] = {}
     rest = prefix_span(prefix)

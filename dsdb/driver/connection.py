@@ -26,7 +26,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from enum import Enum
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -68,8 +68,6 @@ if TYPE_CHECKING:
     import polars
     import pyarrow as pa
 
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 IDLE_IN_TRANSACTION = "25P03"
 """SQLSTATE of a session that the node ended because its transaction was idle for too long."""
@@ -246,7 +244,9 @@ class Connection(ConnectionExtensions, Notifications):
         """Run a statement on a new cursor, and return the cursor.  parameters: as for `Cursor.execute`."""
         return self.cursor().execute(sql, parameters)
 
-    def create_function(self, function: F, name: str | None = None, *, replace: bool = False, side_effects: bool = False) -> F:
+    def create_function[F: Callable[..., Any]](
+        self, function: F, name: str | None = None, *, replace: bool = False, side_effects: bool = False
+    ) -> F:
         """Create a function in the database from the source and the type hints of a Python function, and return the latter.
 
         It is vectorised if the hints are arrays.  name: its name in SQL, by default the Python name.  replace: use CREATE OR REPLACE.
@@ -320,7 +320,7 @@ class Connection(ConnectionExtensions, Notifications):
                 raise
             assert type(answer) is Pong, answer
 
-    def run(self, work: Callable[["Connection"], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
+    def run[T](self, work: Callable[["Connection"], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
         """Call `work(connection)` in a transaction, commit it, and return the result of `work`.
 
         If this fails with SQLSTATE 40001, 40P01 or 53000, it is repeated after a random pause.  So `work` may run several times, and its

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from types import TracebackType
-from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
+from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
 from dsdb.driver.copying import is_copy, run_copy
 from dsdb.driver.frames.data_frames import pandas_frame, polars_frame
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     import polars
     import pyarrow as pa
 
-T = TypeVar("T")
 
 ROWS_SHOWN = 20
 _CHARACTERS_MAX = 200
@@ -579,7 +578,7 @@ class Cursor:
                 self._result.fail(interrupt)
             raise
 
-    def _fetch_whole(self, convert: "Callable[[pa.Table], T]", *, keeps_texts: bool = False, digits_max: int | None = None) -> T:
+    def _fetch_whole[T](self, convert: "Callable[[pa.Table], T]", *, keeps_texts: bool = False, digits_max: int | None = None) -> T:
         """Convert the remaining rows, with types that hold them all."""
         import pyarrow as pa
 
@@ -590,7 +589,7 @@ class Cursor:
 
         return self._fetch_received(converted)
 
-    def _fetch_received(self, convert: "Callable[[pa.Schema, list[pa.RecordBatch]], T]") -> T:
+    def _fetch_received[T](self, convert: "Callable[[pa.Schema, list[pa.RecordBatch]], T]") -> T:
         """Convert the remaining rows from the types of the wire.  If that fails, they can still be fetched in another way."""
         position = self._at, self._is_unloaded
         schema, stream = self._take_batches()

@@ -159,6 +159,6 @@ def _ask(wire: Wire, query: str) -> list[tuple[Any, ...]]:
     """Return the rows of a small query; none if it fails."""
     try:
         answer = run_on_wire(wire, query, timeout_ms=DISCOVER_MS)
-    except (DatabaseError, WireClosedError):
+    except DatabaseError, WireClosedError:
         return []
     return answer.rows if isinstance(answer, Rows) else []

@@ -7,12 +7,10 @@ BlockingIo                          blocks the thread
 import socket
 import time
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dsdb.chance import CHANCE
 from dsdb.errors import Error, OperationalError
-
-T = TypeVar("T")
 
 PAUSE_FIRST_S, PAUSE_MAX_S = 0.05, 1.0
 
@@ -73,7 +71,7 @@ class Backoff:
         if self._bound_s and (left_s := self._failed_at + CHANCE.uniform(0, self._bound_s) - time.monotonic()) > 0:
             io.sleep(left_s)
 
-    def attempt(self, io: Io, connect: Callable[[], T]) -> T:
+    def attempt[T](self, io: Io, connect: Callable[[], T]) -> T:
         """Wait, connect once, and record the outcome."""
         self.wait(io)
         try:

@@ -16,15 +16,13 @@ import os
 import threading
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from dsdb.driver.connection import Connection, connect_to
 from dsdb.driver.io import BLOCKING
 from dsdb.driver.lending import SIZE_MAX, WAIT_S, Lender, check_size, exhausted
 from dsdb.driver.target import parse_target
 from dsdb.driver.tenants import Tenant
-
-T = TypeVar("T")
 
 
 class Pool:
@@ -83,7 +81,7 @@ class Pool:
         finally:
             slots.release()
 
-    def run(self, work: Callable[[Connection], T], *, tenant: Tenant | None = None) -> T:
+    def run[T](self, work: Callable[[Connection], T], *, tenant: Tenant | None = None) -> T:
         """Call `Connection.run` with a connection of the pool: in a transaction, and again after SQLSTATE 40001 or 53000.
 
         `work` may get a new session, so it cannot miss the state of a lost one.

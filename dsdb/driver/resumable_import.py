@@ -15,7 +15,7 @@ import json
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.io import Backoff, is_overload
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
     from dsdb.sql.rows.client_tables import Columns
 
-T = TypeVar("T")
 
 PART_BYTES = 32 << 20
 """Size of a part, which is one commit.  After an interruption up to one part is sent again.  Two parts are in memory."""
@@ -161,7 +160,7 @@ class ResumableImport:
         self._retry(send)
         self.rows += part.rows
 
-    def _retry(self, step: Callable[[bool], T]) -> T:
+    def _retry[T](self, step: Callable[[bool], T]) -> T:
         """Run a step, and retry it after temporary errors.  step: called with whether this is a retry."""
         failed_at: float | None = None
         backoff = Backoff(_PAUSE_S)

@@ -300,7 +300,7 @@ def _are_structs(column: Any) -> bool:
     values = column.dropna().tolist()
     try:
         return json_text(pa.array(values, from_pandas=True).to_pylist()) == json_text(values)
-    except (pa.ArrowException, OverflowError):
+    except pa.ArrowException, OverflowError:
         return False
 
 

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from types import TracebackType
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from dsdb.driver.io import Backoff, is_overload
 from dsdb.driver.results import Answer
@@ -92,9 +92,6 @@ class Transactional(Protocol):
         """Wait before another attempt."""
 
 
-C = TypeVar("C", bound=Transactional)
-T = TypeVar("T")
-
 RUN_ATTEMPTS_MAX = 20
 CONFLICT_PAUSE_S = 0.005
 """The longest pause after a first conflict, which is over much sooner than an overload."""
@@ -119,7 +116,7 @@ class Retries:
         return self._overloads.fail() if is_overload(error) else None
 
 
-def run_with_retries(connection: C, work: Callable[[C], T], attempts_max: int) -> T:
+def run_with_retries[C: Transactional, T](connection: C, work: Callable[[C], T], attempts_max: int) -> T:
     """Run `work` in a transaction, as `Connection.run` describes."""
     if connection.in_transaction:
         raise error_of("25001", "run() begins a transaction of its own, and one is open", hint="Commit or roll back first.")

@@ -244,7 +244,7 @@ class Wire:
                 self._send_all(encode_message(Proof(scram=exchange.final(message.scram))))
                 message = self.receive()
                 exchange.check(message.scram if isinstance(message, Welcome) else "")
-            except (ScramError, WrongProofError):
+            except ScramError, WrongProofError:
                 raise WireClosedError("the node does not know the user's password") from None
         if not isinstance(message, Welcome):
             raise WireClosedError(f"the node answered {type(message).__name__} to a Hello")

@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import outcome
 import trio
@@ -29,13 +29,11 @@ from dsdb.env.pending import Pending
 from dsdb.env.poller import current_poller
 from dsdb.env.processor import ProcessorWaits
 
-T = TypeVar("T")
-
 
 class Offload(Protocol):
     """Runs blocking calls without blocking the event loop."""
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run a call and return its result.  Cancellation waits until the call has ended, so its effect is always known."""
 
     def try_run_inline(self, call: Callable[[], object]) -> bool:
@@ -48,7 +46,7 @@ class Offload(Protocol):
 class InlineDisk:
     """Runs calls directly in the event loop, for the simulation, where the seed decides time and order."""
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run the call now, after a checkpoint."""
         await trio.lowlevel.cancel_shielded_checkpoint()
         return call()
@@ -104,7 +102,7 @@ class DiskThread:
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run the call in the thread.  It cannot be cancelled while it runs."""
         job = _Job(call)
         self._in_flight += 1
@@ -141,7 +139,7 @@ class DiskThread:
         self._time(call)
         return True
 
-    def _time(self, call: Callable[[], T]) -> T:
+    def _time[T](self, call: Callable[[], T]) -> T:
         # The event loop may wait for a processor while it holds the GIL, which the end of the call needs.
         threads = {self._loop_thread, threading.get_native_id()} if self._loop_thread and self._gross_average_s > PROMPT_S / 2 else ()
         queued_s, began = sum(map(self._waits.seconds_of, threads)), time.perf_counter()

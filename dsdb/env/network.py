@@ -198,7 +198,7 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         while rest:
             try:
                 sent = self._sock.sendmsg(rest[:PARTS_MAX])
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 await self.wait_send_all_might_not_block()
                 continue
             except OSError as error:
@@ -215,7 +215,7 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         """Send as much as the kernel takes now.  Return the number of bytes."""
         try:
             return self._sock.send(data)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return 0
         except OSError as error:
             raise stream_error(error) from error
@@ -269,7 +269,7 @@ class TcpListener:
         while True:
             try:
                 sock = self._sock.accept()[0]
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 await trio.lowlevel.wait_readable(self._sock)
                 continue
             return TcpStream(sock)

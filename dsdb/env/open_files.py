@@ -34,7 +34,7 @@ def raise_limit() -> int:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (tried, hard))
             break
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue  # a sandbox may forbid it; the limit then stays, and the other functions here follow it
     return limit()
 

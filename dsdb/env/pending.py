@@ -10,7 +10,7 @@ Invariants:
 import threading
 import types
 from collections.abc import Callable, Generator
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 import msgspec
 import outcome
@@ -18,9 +18,6 @@ import trio
 from trio.lowlevel import current_task, reschedule
 
 from dsdb.timeline import BEGINS, ENDS, TIMELINE, Purpose
-
-T = TypeVar("T")
-U = TypeVar("U")
 
 
 def wait_message(abort: Callable[[object], trio.lowlevel.Abort]) -> object:
@@ -42,7 +39,7 @@ class _Waking(threading.local):
 WAKING = _Waking()
 
 
-class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
+class Pending[T](msgspec.Struct, eq=False, kw_only=True):
     """A value or an error that is not known yet."""
 
     purpose: ClassVar[Purpose | None] = None
@@ -95,7 +92,7 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         else:
             self._callback = callback
 
-    def then(self, convert: Callable[[T], U]) -> "Pending[U]":
+    def then[U](self, convert: Callable[[T], U]) -> "Pending[U]":
         """Return a Pending with the converted value, or with the same error.  Use it instead of this one."""
         converted: Pending[U] = Pending()
 
@@ -128,7 +125,7 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         return self.result()
 
     @types.coroutine
-    def wait_settled(self, *, is_shielded: bool = False) -> "Generator[object, outcome.Outcome[None] | None, None]":
+    def wait_settled(self, *, is_shielded: bool = False) -> "Generator[object, outcome.Outcome[None] | None]":
         """Wait for the result, and leave it for `peek` or `wait`.  is_shielded: wait in spite of a cancellation."""
         if not self.is_settled:
             self._task = task = current_task()

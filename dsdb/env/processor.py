@@ -44,7 +44,7 @@ def idle_cores(proc: Path = Path("/proc")) -> tuple[str, float]:
         cores = os.sched_getaffinity(0) if hasattr(os, "sched_getaffinity") else set()
         names, rows = {f"cpu{core}" for core in cores}, [line.split() for line in lines if line.startswith("cpu")]
         ticks = [int(idle) + int(io_wait) for name, _, _, _, idle, io_wait, *_ in rows if name in names]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "", 0.0
     if len(ticks) < len(cores) or not any(ticks):  # some containers renumber their cores, or show only zeros
         return "", 0.0

@@ -57,7 +57,7 @@ class Standstill:
         try:
             with open(self._statistics, "rb") as file:
                 return int(file.read().split()[1]) / 1e9
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return 0.0
 
 

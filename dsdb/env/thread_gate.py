@@ -20,12 +20,10 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from dsdb.low_level import Optimisation, is_usable
 from dsdb.scheduler import SLICE_S, Pause
-
-T = TypeVar("T")
 
 _TOOL_ID = 4
 """An id of `sys.monitoring` that Python reserves for no tool."""
@@ -74,8 +72,7 @@ class ThreadGate:
             for state in [state for state, until in self.computing.items() if until <= now]:
                 del self.computing[state]
                 _c_api().resume_hooks(state)
-                if sys.version_info >= (3, 12):
-                    _instrument(self._threads[state])
+                _instrument(self._threads[state])
 
     def open(self) -> None:
         """Let the threads go on."""
@@ -89,7 +86,7 @@ class ThreadGate:
             closing.release()
         return is_open
 
-    def run(self, compute: Callable[[], T], pause: Pause) -> T:
+    def run[T](self, compute: Callable[[], T], pause: Pause) -> T:
         """Call a function in this thread, which is not the loop's."""
         if (api := self._api) is None:
             return compute()
@@ -97,7 +94,6 @@ class ThreadGate:
 
         def hook(_frame: object, event: str, _argument: object) -> None:
             nonlocal has_begun
-            # The trace function of `profile_hook` must see the instruction after a call.
             if event != "call":
                 slice_s = 0.0 if has_begun and pause(self.wait_open, len(self._threads)) else SLICE_S
                 with self._lock:
@@ -117,8 +113,8 @@ class ThreadGate:
 
 
 def _instrument(thread_id: int) -> None:
-    """Let a thread's current function call hooks.  From Python 3.12 on it does not, if it began while they were suspended."""
-    if sys.version_info >= (3, 12) and sys.monitoring.get_tool(_TOOL_ID) in (None, __name__):
+    """Let a thread's current function call hooks.  Otherwise it does not, if it began while they were suspended."""
+    if sys.monitoring.get_tool(_TOOL_ID) in (None, __name__):
         with contextlib.suppress(ValueError):  # it is already ours
             sys.monitoring.use_tool_id(_TOOL_ID, __name__)
         # Any change of its events brings its bytecode up to date.
@@ -129,17 +125,10 @@ def _instrument(thread_id: int) -> None:
 
 @contextlib.contextmanager
 def profile_hook(hook: Callable[[object, str, object], object]) -> Iterator[None]:
-    """Call a hook at each call and return in this thread, as `sys.setprofile` does, but safely on all versions of Python."""
-    # Before Python 3.11.3, a generator that resumes under a profile hook shows freed objects to the garbage collector, which then
-    # crashes the process (CPython's issue 101975).  Any trace function prevents that.
-    needs_trace = sys.version_info < (3, 11, 3) and sys.gettrace() is None
-    if needs_trace:
-        sys.settrace(lambda *_: None)
+    """Call a hook at each call and return in this thread, until the block ends."""
     before = sys.getprofile()
     sys.setprofile(hook)
     try:
         yield
     finally:
         sys.setprofile(before)
-        if needs_trace:
-            sys.settrace(None)

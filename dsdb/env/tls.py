@@ -170,7 +170,7 @@ class TlsStream(NodeStream, trio.abc.HalfCloseableStream):
         """Close the connection, after a TLS close message if that can be sent at once."""
         try:
             self._send_close()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass  # the peer has disconnected already
         await self._transport.aclose()
 
@@ -238,7 +238,7 @@ async def linger(stream: NodeStream) -> None:
                 await stream.send_eof()
             while await stream.receive_some():
                 pass
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
 
 
@@ -249,7 +249,7 @@ async def _shake_hands(transport: NodeStream, channel: TlsChannel) -> None:
         except HandshakeError as error:
             try:
                 transport.send_nowait(channel.outgoing())  # the alert that tells the peer why
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass  # the peer has disconnected
             raise UntrustedError(str(error)) from None
         if data := channel.outgoing():

@@ -174,13 +174,11 @@ def _stop_guard(guard: "subprocess.Popen[bytes]") -> None:
 
 def _place_of(thread: int) -> str:
     """Name the innermost functions of dsdb that the loop runs; none if it only waits."""
-    with frames_of_thread(thread) as frames:
-        places = [(each.f_globals.get("__name__", ""), each.f_code.co_qualname) for each in frames]
+    places = [(each.f_globals.get("__name__", ""), each.f_code.co_qualname) for each in frames_of_thread(thread)]
     own = takewhile(lambda each: each[0] not in _LOOPS, places)
     return ", called by ".join([f"{module}.{name}" for module, name in own if module.startswith("dsdb.")][:PLACE_FRAMES])
 
 
 def _stack_of(thread: int) -> str:
-    with frames_of_thread(thread) as frames:
-        lines = [(each, each.f_lineno) for each in reversed(frames)]
+    lines = [(each, each.f_lineno) for each in reversed(frames_of_thread(thread))]
     return "".join(traceback.StackSummary.extract(iter(lines)).format()).rstrip()

@@ -37,7 +37,7 @@ def encoding_of(name: str) -> str:
         found = codecs.lookup(_OTHER_NAMES.get(plain, plain)).name
         # Python also has codecs that are not for text.  They fail here.
         "a".encode(found)
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         hint = "Some are utf-8, utf-16, windows-1252, latin1, shift_jis and gb18030."
         raise ProgrammingError(f"there is no text encoding {name!r}", hint=hint) from None
     return found

@@ -10,14 +10,11 @@ import io
 import shutil
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from dsdb.files.locations import NO_BUCKET, Location, inside, located, may_create_bucket, public_name, unreachable
 from dsdb.files.object_stores import Download, Retries, upload
 from dsdb.files.writing import created
-
-T = TypeVar("T")
-W = TypeVar("W", bound=io.RawIOBase)
 
 PIECE_BYTES = 8 << 20
 
@@ -78,7 +75,7 @@ class Folder:
         """Return the contents of a file.  Raises OperationalError with 58P01 if it does not exist."""
         return self._run(self.file(name, retries=False), _contents)
 
-    def read_into(self, name: str, begin: Callable[[], W]) -> W:
+    def read_into[W: io.RawIOBase](self, name: str, begin: Callable[[], W]) -> W:
         """Do the same in pieces, and return the stream that has got them.  begin: opens one, for each attempt."""
 
         def copy(where: Location) -> W:
@@ -103,7 +100,7 @@ class Folder:
         """Remove a file, if it exists."""
         self._run(self.file(name, retries=False), _remove)
 
-    def _run(self, where: Location, operation: Callable[[Location], T]) -> T:
+    def _run[T](self, where: Location, operation: Callable[[Location], T]) -> T:
         """Call a function that raises OSError.  Repeat it during an outage of an object store."""
 
         def attempt() -> T:

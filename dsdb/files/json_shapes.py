@@ -38,7 +38,7 @@ def json_shapes(
 def _shape_of_texts(texts: Sequence[bytes]) -> Shape:
     try:
         return shape_of_values(json.loads(b"[" + b",".join(texts) + b"]"), _type_of_strings)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return MIXED
 
 

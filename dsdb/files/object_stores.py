@@ -18,12 +18,10 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 from dsdb.errors import OperationalError
 from dsdb.files.locations import NO_ANSWER, NO_BUCKET, Location, compressed, may_create_bucket
-
-T = TypeVar("T")
 
 OUTAGE_S = 300.0
 """How long one operation is repeated."""
@@ -51,7 +49,7 @@ class Retries:
         """Whether an attempt was still running when its caller was cancelled.  It may yet take effect."""
         self._has_answered = False
 
-    def run(self, operation: Callable[[], T]) -> T:
+    def run[T](self, operation: Callable[[], T]) -> T:
         """Call a function until it succeeds, or fails for good.  It must be safe to repeat.  Raises what it and `check` raise."""
         began, pause_s = time.monotonic(), PAUSE_MIN_S
         while True:
@@ -76,7 +74,7 @@ class Retries:
             self.check()
             never.wait(min(left, CHECK_S))
 
-    def _attempt(self, operation: Callable[[], T]) -> T:
+    def _attempt[T](self, operation: Callable[[], T]) -> T:
         """Call a function in another thread, because nothing can interrupt pyarrow's requests."""
         from concurrent.futures import Future, wait  # it loads `logging`, which the driver does without
 

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -17,7 +17,6 @@ with deferrable_imports():
 if TYPE_CHECKING:
     from dsdb.sql.types.sql_type import SqlType
 
-T = TypeVar("T")
 
 FORMATS = ("csv", "parquet", "arrow", "jsonl", "text", "xlsx")
 TEXT_FORMATS = ("csv", "jsonl", "text", "xlsx")
@@ -147,7 +146,7 @@ def reading_options(file: Location, given: dict[str, str], others: Sequence[str]
     return options_of(_PACKED.sub("", file.name), given, others)
 
 
-def _taken(known: dict[str, str], name: str, read: Callable[[str], T]) -> T | None:
+def _taken[T](known: dict[str, str], name: str, read: Callable[[str], T]) -> T | None:
     return read(known.pop(name)) if name in known else None
 
 

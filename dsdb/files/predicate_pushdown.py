@@ -70,7 +70,7 @@ def filter_of(conditions: "Sequence[Condition]", schema: "pa.Schema") -> "pc.Exp
             continue
         try:
             one = _comparison(condition, schema.field(condition.column))
-        except (pa.ArrowException, ValueError, ArithmeticError):
+        except pa.ArrowException, ValueError, ArithmeticError:
             continue
         if one is not None:
             whole = one if whole is None else whole & one

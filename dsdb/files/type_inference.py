@@ -370,7 +370,7 @@ def _are_documents(texts: _Texts) -> bool:
     try:
         for text in texts.array.to_pylist():
             msgspec.json.decode(text)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeError, RecursionError:
         return False
     return True
 
@@ -398,7 +398,7 @@ def time_type(array: "pa.Array") -> SqlType | None:
                 for text in texts.unique().to_pylist():
                     parse_text(text, kind)
                 return kind
-    except (pa.ArrowInvalid, SqlError):
+    except pa.ArrowInvalid, SqlError:
         pass
     return None
 

@@ -178,7 +178,7 @@ class _ParquetFile:
             try:
                 for _ in self._parquet.iter_batches(parquet_batch_rows(self._parquet, [name]), row_groups=groups, columns=[name]):
                     pass
-            except (pa.ArrowInvalid, OSError):
+            except pa.ArrowInvalid, OSError:
                 hint = _DUCKDB_HINT if is_by_duckdb(self._parquet) else None
                 message = f'{self._file.name} cannot be read as parquet: column "{name}" has invalid data: {error}'
                 return DataError(message, sqlstate="22000", hint=hint)

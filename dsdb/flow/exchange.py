@@ -148,7 +148,7 @@ class KeptRows:
             raise KvError(Unavailable("the rows of a stage are gone"))
         return kept
 
-    async def batches(self, request: FetchRequest) -> AsyncGenerator[pa.RecordBatch, None]:
+    async def batches(self, request: FetchRequest) -> AsyncGenerator[pa.RecordBatch]:
         """Return a part of the rows, in their order.  Raises KvError, SqlError."""
         part, table = request.part, self.table(request)
         batches = cut_all(table.to_batches())
@@ -168,7 +168,7 @@ class KeptRows:
                 kept.buckets[request.columns, sql] = tied(found.column(0), found)
         return kept.buckets[request.columns, sql]
 
-    async def serve(self, request: FetchRequest) -> AsyncGenerator[bytes, None]:
+    async def serve(self, request: FetchRequest) -> AsyncGenerator[bytes]:
         """Return a part as chunks for RPC.  Raises KvError, FragmentError."""
         try:
             async with aclosing(self.batches(request)) as batches:

@@ -118,7 +118,7 @@ class FragmentRunner:
         """Say whether this node's replica can serve reads of a range at a past timestamp."""
         return self.source.reads_past(range_id, ts)
 
-    async def run(self, request: FragmentRequest, scanner: Scanner | None = None) -> AsyncGenerator[FragmentOutput, None]:
+    async def run(self, request: FragmentRequest, scanner: Scanner | None = None) -> AsyncGenerator[FragmentOutput]:
         """Return the fragment's steps, the last one with its counts.  Raises KvError, SqlError.
 
         scanner: reads the rows, if not this node's store.
@@ -143,7 +143,7 @@ class FragmentRunner:
                 yield output
         yield FragmentOutput(None, len(request.pieces) - 1, None, meter.counts())
 
-    async def _run_scan(self, request: FragmentRequest, meter: Meter) -> AsyncGenerator[FragmentOutput, None]:
+    async def _run_scan(self, request: FragmentRequest, meter: Meter) -> AsyncGenerator[FragmentOutput]:
         """Return the scanned rows without a query, up to the limit."""
         limit, given = request.stage.scan.limit, 0
         async with aclosing(meter.scanner.batches(request.pieces)) as scanned:
@@ -164,7 +164,7 @@ class FragmentRunner:
         except SqlError as error:
             raise FragmentError(error) from error
 
-    async def _encoded(self, request: FragmentRequest) -> AsyncGenerator[bytes, None]:
+    async def _encoded(self, request: FragmentRequest) -> AsyncGenerator[bytes]:
         has_schema = False
         async for batch, piece, resume, counts in self.run(request):
             header = _ENCODE_HEADER(FragmentHeader(piece, resume, batch is not None, counts))
@@ -179,7 +179,7 @@ class FragmentRunner:
                 parts.append(batch.serialize().to_pybytes())
             yield b"".join(parts)
 
-    async def _run_incrementally(self, request: FragmentRequest, sql: str, meter: Meter) -> AsyncGenerator[FragmentOutput, None]:
+    async def _run_incrementally(self, request: FragmentRequest, sql: str, meter: Meter) -> AsyncGenerator[FragmentOutput]:
         """Run a row-wise query over slices of the rows.
 
         The first slices are small, so that a query for few rows gets them soon.  If the gateway needs all rows before it goes on,
@@ -208,7 +208,7 @@ class FragmentRunner:
                 yield FragmentOutput(part, len(request.pieces) - 1, None)
         yield FragmentOutput(None, len(request.pieces) - 1, None)
 
-    async def _run_whole(self, request: FragmentRequest, sql: str, meter: Meter) -> AsyncGenerator[FragmentOutput, None]:
+    async def _run_whole(self, request: FragmentRequest, sql: str, meter: Meter) -> AsyncGenerator[FragmentOutput]:
         async with aclosing(meter.scanner.read(request.pieces)) as chunks:
             batches = [batch async for _, (batch, _, _) in chunks if batch is not None]
         for part in await self._query(sql, request, batches, meter):

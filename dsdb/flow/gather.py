@@ -228,7 +228,7 @@ class Gatherer:
             async for output in steps:
                 yield output
 
-    async def _download(self, node: NodeId, request: FragmentRequest) -> AsyncGenerator[FragmentOutput, None]:
+    async def _download(self, node: NodeId, request: FragmentRequest) -> AsyncGenerator[FragmentOutput]:
         schema: pa.Schema | None = None
         moved = 0
         async with aclosing(self._peers.download(node, FRAGMENT, request)) as chunks:
@@ -439,7 +439,7 @@ class RemoteScanner(Scanner):
     """
 
     def __init__(
-        self, source: ScanSource, request: FragmentRequest, download: Callable[[FragmentRequest], AsyncGenerator[FragmentOutput, None]]
+        self, source: ScanSource, request: FragmentRequest, download: Callable[[FragmentRequest], AsyncGenerator[FragmentOutput]]
     ) -> None:
         """download: runs a fragment on the other node."""
         super().__init__(source, request.stage.scan, request.ts, request.attempt, request.overlay)
@@ -447,7 +447,7 @@ class RemoteScanner(Scanner):
         self._request = msgspec.structs.replace(request, stage=stage)
         self._download = download
 
-    async def read(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[int, Chunk], None]:
+    async def read(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[int, Chunk]]:
         """Return the rows of pieces as `Scanner.read` does."""
         async with aclosing(self._download(msgspec.structs.replace(self._request, pieces=tuple(pieces)))) as steps:
             async for batch, number, resume, counts in steps:

@@ -219,7 +219,7 @@ class LocalReader:
 
     async def stream(
         self, scan: TableScan, ts: Timestamp, attempt: AttemptId | None, overlay: Overlay, count: Callable[[FragmentCounts], None]
-    ) -> AsyncGenerator[Chunk, None]:
+    ) -> AsyncGenerator[Chunk]:
         """Return the rows of a scan in any order, in chunks as for `read`.  count: is told what was read.
 
         Raises KvError, also if this node has no replica of some of them.

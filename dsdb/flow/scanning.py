@@ -170,7 +170,7 @@ class Scanner:
         self.rows_read += rows
         self._progress.rows_read += rows
 
-    async def batches(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[pa.RecordBatch, int, bytes], None]:
+    async def batches(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[pa.RecordBatch, int, bytes]]:
         """Return the rows of pieces as batches, each with the index of the piece in which it ends, and the key after its last row there.
 
         The last batch ends with the last piece, and may be empty.
@@ -197,7 +197,7 @@ class Scanner:
             waiting.append(self._decoded([]))
         yield _concatenated(waiting, scan.names), len(pieces) - 1, pieces[-1].span.end
 
-    async def read(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[int, Chunk], None]:
+    async def read(self, pieces: Sequence[Piece]) -> AsyncGenerator[tuple[int, Chunk]]:
         """Return the rows of pieces in chunks, each with the index of the piece in which it ends.  Earlier pieces are done."""
         is_listed = len(pieces) >= LISTED_PIECES * len({piece.range_id for piece in pieces})
         values: list[bytes] = []
@@ -233,7 +233,7 @@ class Scanner:
         await turn()
         return values
 
-    async def chunks(self, piece: Piece) -> AsyncGenerator[Chunk, None]:
+    async def chunks(self, piece: Piece) -> AsyncGenerator[Chunk]:
         """Return a piece's rows in chunks, with buffered writes applied."""
         rest = piece.span
         while not rest.is_empty:
@@ -250,7 +250,7 @@ class Scanner:
                     in_the_way = error.intents
             await self._source.clear_intents(piece.range_id, in_the_way, self._ts)
 
-    async def _chunks_of(self, snapshot: PieceSnapshot, rest: Span) -> AsyncGenerator[Chunk, None]:
+    async def _chunks_of(self, snapshot: PieceSnapshot, rest: Span) -> AsyncGenerator[Chunk]:
         """Return the rows of a snapshot.  On a slow disk, begin again after the last chunk once a miss is loaded."""
         by_column = snapshot.has_blocks or snapshot.has_references or self._writes_references or self._search
         disk, tally, read = snapshot.disk, self.tally, self._block_chunks if by_column else self._row_chunks

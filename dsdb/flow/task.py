@@ -96,7 +96,7 @@ RUN_TASK: Method[TaskRequest, None] = Method(
 )
 """It has one chunk, a `TaskReply`.  As a download it has no time limit, and ends when the gateway closes it."""
 
-Fetch = Callable[[NodeId, FetchRequest], AsyncGenerator[bytes, None]]
+Fetch = Callable[[NodeId, FetchRequest], AsyncGenerator[bytes]]
 
 
 def duckdb_version() -> str:
@@ -133,7 +133,7 @@ class TaskRunner:
         self.kept.keep(request.query, stage.name, table)
         return reply
 
-    async def serve(self, request: TaskRequest) -> AsyncGenerator[bytes, None]:
+    async def serve(self, request: TaskRequest) -> AsyncGenerator[bytes]:
         """Run a task for another gateway.  Raises KvError, FragmentError."""
         try:
             yield msgspec.msgpack.encode(await self.run(request))
@@ -159,7 +159,7 @@ class TaskRunner:
                         await part.add(batch)
             return await part.finish(), moved_bytes
 
-    async def _fetched(self, node: NodeId, request: FetchRequest) -> AsyncGenerator[pa.RecordBatch, None]:
+    async def _fetched(self, node: NodeId, request: FetchRequest) -> AsyncGenerator[pa.RecordBatch]:
         try:
             async with aclosing(self._fetch(node, request)) as chunks:
                 async for chunk in chunks:
@@ -232,7 +232,7 @@ class _Task:
         kinds = {each.kind for each in self._stage.exchanges} - {ExchangeKind.ALL}
         return ExchangeKind.ORDER not in kinds and (bool(kinds) or any(scan.is_divided for scan in self._stage.scans))
 
-    async def _smaller_parts(self, tables: Mapping[str, pa.Table]) -> AsyncGenerator[dict[str, pa.Table], None]:
+    async def _smaller_parts(self, tables: Mapping[str, pa.Table]) -> AsyncGenerator[dict[str, pa.Table]]:
         """Divide the repartitioned inputs by their buckets, and the other divided ones anyhow."""
         stage, query, kept = self._stage, self._request.query, KeptRows(self._duckdb)
         hashed = [each for each in stage.exchanges if each.kind is ExchangeKind.HASH]
@@ -304,7 +304,7 @@ class _Task:
 
     async def _slices(
         self, scans: Sequence[ScanInput], inputs: Mapping[str, JoinInput], *, may_slice: bool
-    ) -> AsyncGenerator[dict[str, pa.Table], None]:
+    ) -> AsyncGenerator[dict[str, pa.Table]]:
         """Return the rows of some scans, by name, in one or more slices.  may_slice: if False, spill what does not fit instead."""
         parts: dict[str, list[pa.Table]] = {scan.name: [] for scan in scans}
         size, files = BufferSize(self._bytes_max), dict[str, SpoolPart]()
@@ -328,7 +328,7 @@ class _Task:
             spilled = {name: await part.finish() for name, part in files.items()}
         yield {scan.name: tied(input_table(parts[scan.name], scan.scan), size) for scan in scans} | spilled
 
-    async def _scanned(self, scan: ScanInput, filters: Sequence[Filter]) -> AsyncGenerator[pa.Table, None]:
+    async def _scanned(self, scan: ScanInput, filters: Sequence[Filter]) -> AsyncGenerator[pa.Table]:
         """Return the visible rows of a scan, without most of those that have no partner."""
         request, bounded = self._request, with_key_bounds(scan.scan, filters)
         chunks = self._runner.reader.stream(

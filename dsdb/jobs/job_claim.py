@@ -17,7 +17,7 @@ from typing import Any, TypeAlias
 
 import trio
 
-from dsdb.sql.catalog.jobs.claims import Claim, R
+from dsdb.sql.catalog.jobs.claims import Claim, JobRow
 from dsdb.sql.errors import CannotConnectNowError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
@@ -30,7 +30,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.statements.planning import StatementPlanner
 
-Effects: TypeAlias = Generator[None, None, None]
+Effects: TypeAlias = Generator[None]
 """Blocking work on a sink.  It yields before each effect outside the cluster."""
 CLOSE_S = 2.0
 """Time limit for closing a sink."""
@@ -39,7 +39,7 @@ _ONLY_ROWS = (TransactionStatement, ReplicationStep)
 """Statements for which the guard of the commit is enough."""
 
 
-class JobClaim(Claim[R]):
+class JobClaim[R: JobRow](Claim[R]):
     """The claim of one run of a job.  services, planner: the node's."""
 
     def __init__(self, row: R, services: StatementServices, planner: StatementPlanner) -> None:

@@ -15,7 +15,6 @@ Invariants:
 import abc
 import logging
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from typing import Generic, TypeVar
 
 import msgspec
 import trio
@@ -24,7 +23,7 @@ from dsdb.env import Clock
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.catalog.jobs.claims import Fields, R
+from dsdb.sql.catalog.jobs.claims import Fields, JobRow
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.session.context.execution import StatementServices
@@ -43,10 +42,8 @@ RELEASE_S = 2.0
 WHY_CHARS_MAX = 500
 """Longest reason for a failure in a job's row."""
 
-K = TypeVar("K", bound=Hashable)
 
-
-class FailureDetector(Generic[K]):
+class FailureDetector[K: Hashable]:
     """Measures by this node's clock for how long stored heartbeats have not changed."""
 
     def __init__(self) -> None:
@@ -62,7 +59,7 @@ class FailureDetector(Generic[K]):
         return {key: now - since for key, (_, since) in self._seen.items()}
 
 
-class Listing(msgspec.Struct, Generic[R], frozen=True):
+class Listing[R: JobRow](msgspec.Struct, frozen=True):
     """The rows of all jobs of a kind, and when they were read: by the oracle, and by the wall clock."""
 
     rows: Sequence[R] = ()
@@ -70,7 +67,7 @@ class Listing(msgspec.Struct, Generic[R], frozen=True):
     wall_ms: int = 0
 
 
-class JobRunner(abc.ABC, Generic[R]):
+class JobRunner[R: JobRow](abc.ABC):
     """Runs the jobs of one kind.  Every node has one."""
 
     kind: str

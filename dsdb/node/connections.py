@@ -232,7 +232,7 @@ class ConnectionDispatcher:
                 _dismiss(opening, SqlConnectionError(f"the log-in did not begin within {OPENING_S:g} seconds"))
         except UntrustedError as error:
             self._log_refusal(stream, str(error))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass  # the client has left
         except Exception:
             # The task's root logs it.  A session has closed its connection by now, so only a client without one gets this error.

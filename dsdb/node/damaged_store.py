@@ -179,7 +179,7 @@ async def ask_to_rejoin(
     advice = f"run `{_salvage_command(store)}`, then start the node again"
     try:
         known = msgspec.json.decode((store / CLUSTER_FILE).read_bytes(), type=_ClusterFile)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         known = _ClusterFile("", NodeId(0), ())
     others = tuple(entry.address for entry in known.nodes if entry.node_id != known.node_id)
     if not others:

@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
-from typing import TypeVar
 
 import trio
 
@@ -33,8 +32,6 @@ BUSY_TABLES: Method[Timestamp, Sequence[int]] = Method(72, "busy tables", Method
 """Asks a node for `RecentCommits.busy_tables`."""
 ANSWER_S = 2.0
 """Time limit for their answers."""
-RequestT = TypeVar("RequestT")
-ItemT = TypeVar("ItemT")
 
 
 async def serve_session_locks(services: StatementServices, table_ids: Sequence[int] | None) -> Sequence[SessionLock]:
@@ -97,7 +94,7 @@ class NodeLocks:
         now = self._oracle.latest
         return {*self._services.commits.busy_tables(now), *await self._ask_others(BUSY_TABLES, now)}
 
-    async def _ask_others(self, method: Method[RequestT, Sequence[ItemT]], request: RequestT) -> list[ItemT]:
+    async def _ask_others[RequestT, ItemT](self, method: Method[RequestT, Sequence[ItemT]], request: RequestT) -> list[ItemT]:
         others = [entry.node_id for entry in self._directory.entries() if entry.node_id != self._services.catalogs.node_id]
         answers: dict[NodeId, Sequence[ItemT]] = {}
 

@@ -43,7 +43,7 @@ def parameters_of(conninfo: str) -> dict[str, str]:
 
     try:
         given = {name: str(value) for name, value in conninfo_to_dict(conninfo).items()}
-    except (psycopg.Error, UnicodeError):
+    except psycopg.Error, UnicodeError:
         # libpq's message quotes the string.
         raise SqlSyntaxError("invalid connection string syntax", hint=_FORMS) from None
     # A password with @ or / that is not escaped ends up in these, which errors show.

@@ -395,7 +395,7 @@ def encode_request(message: ClientMessage, *, bytes_max: int) -> bytes | None:
     does."""
     try:
         data = encode_message(message)
-    except (msgspec.EncodeError, OverflowError):
+    except msgspec.EncodeError, OverflowError:
         # A text or value above 4 GiB, which msgpack cannot encode, or a frame too long for its prefix.
         return None
     return data if len(data) - LENGTH_BYTES <= bytes_max else None

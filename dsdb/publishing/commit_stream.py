@@ -20,7 +20,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import aclosing
 from copy import copy
 from functools import partial
-from typing import NamedTuple, NoReturn, TypeAlias, TypeVar
+from typing import NamedTuple, NoReturn, TypeAlias
 
 import trio
 
@@ -55,7 +55,6 @@ from dsdb.storage.timestamp import Timestamp, after, before, from_milliseconds
 
 log = logging.getLogger("dsdb.publishing")
 
-T = TypeVar("T")
 Send: TypeAlias = Callable[[Messages, Timestamp | None], Awaitable[None]]
 
 BUSY_PAUSE_S, IDLE_PAUSE_S = 0.1, 0.2
@@ -144,7 +143,7 @@ class CommitStream:
     async def _fresh(self) -> Timestamp:
         return await self._services.begin().read_timestamp()
 
-    async def _patiently(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def _patiently[T](self, read: Callable[[], Awaitable[T]]) -> T:
         """Repeat a read while the cluster fails to answer.  Raises VersionsGoneError, CannotConnectNowError."""
         end = trio.current_time() + PATIENCE_S
         while True:
@@ -366,7 +365,7 @@ async def differences(table: TableDescriptor, copy_id: int, reader: Reader) -> A
                 yield before, after
 
 
-async def index_rows(table: TableDescriptor, reader: Reader, index_id: int) -> AsyncGenerator[tuple[bytes, bytes], None]:
+async def index_rows(table: TableDescriptor, reader: Reader, index_id: int) -> AsyncGenerator[tuple[bytes, bytes]]:
     """Yield the keys and values of a primary index that a table has or has had; none for the id 0.  Raises PortError."""
     if index_id:
         async for page in stored_pages(index_prefix(table.database_id, table.table_id, index_id), reader):

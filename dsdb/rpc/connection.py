@@ -176,7 +176,7 @@ class Connection:
     async def _read(self) -> None:
         try:
             await self._stream.receive_each(self._frames.take)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         except (FrameError, msgspec.DecodeError, msgspec.ValidationError) as error:
             log.warning("closing the connection to node %d: %s", self._node_id, error)

@@ -7,7 +7,7 @@ Invariants:
 
 import enum
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -34,7 +34,7 @@ class MethodKind(enum.Enum):
     """One request and an empty reply, on a new connection.  From then on its bytes are copied to and from another connection."""
 
 
-class Method(Generic[RequestT, ReplyT]):
+class Method[RequestT, ReplyT]:
     """A method's number, name and types.
 
     error_type: the type of the details that its handler may return by raising `error_exception(detail)`, or None.
@@ -82,7 +82,7 @@ class Registry:
     def __init__(self) -> None:
         self.handlers: dict[int, Handler] = {}
 
-    def serve_calls(
+    def serve_calls[RequestT, ReplyT](
         self,
         method: Method[RequestT, ReplyT],
         handle: Callable[[RequestT], Awaitable[ReplyT]],
@@ -95,21 +95,21 @@ class Registry:
         handler = self._add(method, MethodKind.CALL)
         handler.handle, handler.try_fast = handle, try_fast
 
-    def serve_oneway(self, method: Method[RequestT, None], receive: Callable[[NodeId, RequestT], None]) -> None:
+    def serve_oneway[RequestT](self, method: Method[RequestT, None], receive: Callable[[NodeId, RequestT], None]) -> None:
         """Serve a ONEWAY with `receive(sender, message)`, in the order of sending."""
         self._add(method, MethodKind.ONEWAY).oneway = receive
 
-    def serve_downloads(self, method: Method[RequestT, None], produce: Callable[[RequestT], AsyncIterator[Any]]) -> None:
+    def serve_downloads[RequestT](self, method: Method[RequestT, None], produce: Callable[[RequestT], AsyncIterator[Any]]) -> None:
         """Serve a DOWNLOAD.  `produce` yields chunks (bytes-like), and is closed when the caller disconnects."""
         self._add(method, MethodKind.DOWNLOAD).download = produce
 
-    def serve_uploads(
+    def serve_uploads[RequestT, ReplyT](
         self, method: Method[RequestT, ReplyT], consume: Callable[[RequestT, AsyncIterator[bytes]], Awaitable[ReplyT]]
     ) -> None:
         """Serve an UPLOAD.  `consume(request, chunks)` returns the reply."""
         self._add(method, MethodKind.UPLOAD).upload = consume
 
-    def serve_tunnels(self, method: Method[RequestT, None], open_far_end: Callable[[RequestT], Awaitable[NodeStream]]) -> None:
+    def serve_tunnels[RequestT](self, method: Method[RequestT, None], open_far_end: Callable[[RequestT], Awaitable[NodeStream]]) -> None:
         """Serve a TUNNEL.  `open_far_end` returns the other connection."""
         self._add(method, MethodKind.TUNNEL).tunnel = open_far_end
 

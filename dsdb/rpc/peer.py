@@ -197,7 +197,7 @@ class Peers:
         if peer := self._peers.pop(node_id, None):
             peer.reset_connection()
 
-    async def download(self, node_id: NodeId, method: Method[RequestT, None], request: RequestT) -> AsyncGenerator[bytes, None]:
+    async def download(self, node_id: NodeId, method: Method[RequestT, None], request: RequestT) -> AsyncGenerator[bytes]:
         """Call a DOWNLOAD and yield its chunks.  Closing the iterator early stops the other node.  Raises as `call`."""
         connection, stream, frames = await self.peer(node_id).open_bulk()
         is_clean = False

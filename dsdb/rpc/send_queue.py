@@ -107,7 +107,7 @@ class SendQueue:
         data, self._buffer = self._buffer, bytearray()
         try:
             sent = self._stream.send_nowait(data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             self._is_broken = True
             return
         if sent == len(data):
@@ -134,7 +134,7 @@ class SendQueue:
                 while self._buffer:
                     data, self._buffer = self._buffer, bytearray()
                     await self._stream.send_all(data)
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 self._is_broken = True
                 return
             self._is_idle, self.is_backed_up = True, False

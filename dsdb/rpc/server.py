@@ -211,7 +211,7 @@ class _Connection:
                 self._server.log_refusal(str(error))
             except (FrameError, msgspec.DecodeError) as error:
                 log.warning("closing a connection between nodes: %s", error)
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass  # the peer that waits for the replies is gone
             nursery.cancel_scope.cancel()
 
@@ -368,7 +368,7 @@ class _Connection:
                 await self._stream.send_all(encode_header(FrameKind.CHUNK, 0, call_id, len(chunk)))
                 await self._stream.send_all(chunk)
             await self._stream.send_all(encode_frame(FrameKind.END, 0, call_id, b""))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass  # the caller disconnected; the reader ends the connection
         except Exception as error:  # a task's root, as above
             self._answer_error(handler, error, call_id)
@@ -430,6 +430,6 @@ async def _copy(source: NodeStream, sink: NodeStream, tunnel: trio.CancelScope) 
         while data := await source.receive_some():
             await sink.send_all(data)
             await trio.lowlevel.checkpoint()  # neither call waits while bytes keep coming
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         pass  # the other side learns it when its connection is closed
     tunnel.cancel()

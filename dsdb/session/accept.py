@@ -88,7 +88,7 @@ async def _serve_admitted(server: SessionServer, stream: trio.abc.Stream, data: 
             raise SqlConnectionError(f"the log-in did not finish within {server.limits.handshake_seconds:g} seconds")
     except (ProtocolError, SqlError) as error:
         await send_final_error(stream, error, data, server.limits)
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         pass
     except Exception:  # the root of a log-in
         _LOG.exception("a log-in ended by an internal error")

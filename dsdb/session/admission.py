@@ -65,7 +65,7 @@ TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
 
 _CHARS_MAX = 4096
-_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*|(?!))*+"
+_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*)*+"
 _CHEAP_VALUE = r"(?:1|(?:pg_catalog\.)?(?:pg_advisory_unlock_all|lastval|currval)\([^()]*\))"
 _CHEAP = re.compile(rf"(?is){_COMMENTS}(?:(?:SHOW|SET|RESET|CANCEL|DISCARD|DEALLOCATE|CLOSE|UNLISTEN)\b|SELECT\s+{_CHEAP_VALUE}[\s;]*$)")
 """Statements that never wait.  Pools and drivers send them after a commit, which their error would seem to deny."""

@@ -26,7 +26,6 @@ Not here: permission to connect (`dsdb.node`), and the messages themselves (`nat
 import abc
 from collections import deque
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 import pyarrow as pa
 import trio
@@ -50,14 +49,12 @@ WAITING_ROWS = "the rows that wait for the client need"
 """Begins the error if they take too much memory."""
 _READ_ERRORS = (ProtocolError, trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
-Message = TypeVar("Message")
-
 
 class ClientGoneError(Exception):
     """The client has disconnected, or no longer receives bytes."""
 
 
-class ClientConnection(abc.ABC, Generic[Message]):
+class ClientConnection[Message](abc.ABC):
     """One client's connection, after its handshake."""
 
     def __init__(self, stream: trio.abc.Stream, session: Session, *, inbox: deque[Message]) -> None:
@@ -165,7 +162,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
                     await self._serve()
                 if not (session.is_interrupted and await self._report_interruption()):
                     break
-        except (ClientGoneError, trio.BrokenResourceError, trio.ClosedResourceError):
+        except ClientGoneError, trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         finally:
             # The statement may count as running until its transaction has ended, but no watcher may start any more.
@@ -202,7 +199,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
                     await self._link.send_parts(parts)
                 elif (sent := self._link.send_nowait(data := b"".join(parts))) < len(data):
                     await self._link.stream.send_all(memoryview(data)[sent:])
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 raise ClientGoneError from None
             except TypeError:
                 # A part is no buffer, so nothing was sent.  They stay queued, because the client still waits for them.

@@ -85,7 +85,7 @@ def _example_of(text: str, parameters: Sequence[Parameter]) -> tuple[str, str] |
         return None
     try:
         texts = [None if each.value is None else format_text(each.value, each.type) for each in parameters]
-    except (SqlError, ArithmeticError, ValueError):
+    except SqlError, ArithmeticError, ValueError:
         return None  # a value out of range, which the statement has not used
     shown = json.dumps([each and without_passwords(each) for each in texts], ensure_ascii=False)
     return (without_passwords(text.strip()), shown) if len(shown) <= room else None

@@ -9,7 +9,6 @@ from sqlalchemy.exc import DBAPIError
 from dsdb.driver.io import BLOCKING
 from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, Retries
 
-T = TypeVar("T")
 C_co = TypeVar("C_co", covariant=True)
 
 
@@ -20,7 +19,7 @@ class TransactionSource(Protocol[C_co]):
         """Return a context manager for a transaction."""
 
 
-def run(source: TransactionSource[C_co], work: Callable[[C_co], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
+def run[C_co, T](source: TransactionSource[C_co], work: Callable[[C_co], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
     """Call `work(connection)`, or `work(session)`, in a transaction, commit it, and return the result.
 
     If this fails with SQLSTATE 40001 or 53000, it is repeated after a random pause.  So `work` may run several times, and must read what

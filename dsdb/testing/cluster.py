@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from dsdb.driver.connection import connect
 from dsdb.errors import OperationalError
@@ -21,8 +21,6 @@ WAIT_S = 120.0
 ASK_S = 2
 """Limit of one look at the cluster, through a node that may be frozen or cut off."""
 POLL_S = 0.05
-
-T = TypeVar("T")
 
 
 class Cluster:
@@ -150,7 +148,7 @@ def _rows(node: Node, statement: str) -> list[dict[str, Any]]:
         return []
 
 
-def _wait_for(look: Callable[[], T | None], failure: str, timeout_s: float) -> T:
+def _wait_for[T](look: Callable[[], T | None], failure: str, timeout_s: float) -> T:
     deadline = time.monotonic() + timeout_s
     while not (found := look()):
         if time.monotonic() > deadline:

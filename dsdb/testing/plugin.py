@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from dsdb.testing.cluster import Cluster
     from dsdb.testing.database import Database
     from dsdb.testing.server import Server
-
-T = TypeVar("T")
 
 
 class _PlainImports:
@@ -45,7 +43,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("dsdb_options", "options of `dsdb start` for dsdb's fixtures", type="args")
 
 
-def _started(start: Callable[..., T], config: pytest.Config) -> T:
+def _started[T](start: Callable[..., T], config: pytest.Config) -> T:
     """Start a server or a cluster as the configuration file says.  A mistake there fails with a sentence instead of a traceback."""
     import shlex
 

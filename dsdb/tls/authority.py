@@ -70,7 +70,7 @@ class Authority:
         except OSError as error:
             hint = "`dsdb cert create-ca` makes an authority" if isinstance(error, FileNotFoundError) else f"{error.strerror}"
             raise CertificateError(f"there is no authority in {directory}, or it cannot be read: {hint}") from None
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise CertificateError(f"the files {CA_CERTIFICATE} and {CA_KEY} in {directory} are not an authority's") from None
         for certificate in certificates:
             if isinstance(key, ec.EllipticCurvePrivateKey) and certificate.public_key() == key.public_key():
@@ -138,7 +138,7 @@ def describe_certificate(path: Path) -> tuple[str, str, datetime.datetime]:
     """Return the holder of a certificate, the hosts that it names, and its end.  Raises CertificateError."""
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise CertificateError(f"the file {path} has no certificate, or cannot be read") from None
     end = certificate.not_valid_after_utc
     try:

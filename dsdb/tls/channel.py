@@ -95,7 +95,7 @@ class TlsChannel:
                 part = self._tls.read(min(bytes_max - size, RECORD_BYTES))
             except ssl.SSLWantReadError:
                 break
-            except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
+            except ssl.SSLZeroReturnError, ssl.SSLEOFError:
                 # Return the data before the end first.  The next read finds the end again.
                 return b"".join(parts)
             except ssl.SSLError as error:
@@ -114,5 +114,5 @@ class TlsChannel:
         """Add a TLS close message to `outgoing`."""
         try:
             self._tls.unwrap()
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             pass  # the peer's close message is not needed, or the handshake is not complete

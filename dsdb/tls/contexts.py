@@ -61,7 +61,7 @@ def _load_files(context: ssl.SSLContext, files: KeyPair, least: ssl.TLSVersion) 
     except ssl.SSLError as error:
         reason = describe(error) if error.reason else "one of them is not a PEM file of its kind"
         raise CertificateError(f"the certificate {files.certificate} cannot be used with {files.key.name}: {reason}") from None
-    except (OSError, _EncryptedKeyError):
+    except OSError, _EncryptedKeyError:
         raise CertificateError(f"the key {files.key} is encrypted, which dsdb does not read") from None
     return context
 
@@ -70,7 +70,7 @@ def _load_authority(context: ssl.SSLContext, authority: Path) -> None:
     check_file(authority)
     try:
         context.load_verify_locations(cafile=str(authority))
-    except (ssl.SSLError, OSError):
+    except ssl.SSLError, OSError:
         raise CertificateError(f"the file {authority} has no certificate") from None
 
 

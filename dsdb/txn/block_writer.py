@@ -17,7 +17,7 @@ from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from math import ceil
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 import numpy as np
@@ -54,8 +54,6 @@ BEFORE_BLOCK = Pacing(catch_up_s=0.5)
 """The wait of a block for clients that are behind.  Each block sets them back by tens of milliseconds."""
 SEQUENCE_WAIT_S = 1.0
 """Longest wait for the earlier blocks.  Otherwise the time limits of the blocks would add up while a range is unavailable."""
-
-T = TypeVar("T")
 
 
 class _Encoded(NamedTuple):
@@ -103,7 +101,7 @@ class BlockWriter:
         self._answered: trio.Event | None = None
         """Of the latest block."""
 
-    async def run_in_thread(self, work: Callable[[], T]) -> T:
+    async def run_in_thread[T](self, work: Callable[[], T]) -> T:
         """Run a computation in the worker thread, or at once if there is none."""
         return work() if self._worker is None else await in_turn(self._worker.run, work, holds_gil=self._traffic.gates_writers)
 

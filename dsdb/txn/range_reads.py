@@ -18,7 +18,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import filterfalse
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias
 
 import msgspec
 import trio
@@ -60,7 +60,6 @@ TRIAL_READS = 13
 SAVED_REQUEST, SCORE_MAX = 4, 12
 """A request costs about as much as so many prefetches.  The bound of a score, which lets it follow a new layout within 160 reads."""
 
-T = TypeVar("T")
 ScanAsked: TypeAlias = tuple[Span, int | None, bool, bool, WantedColumns]
 """The arguments of a `Cursor` after its overlay."""
 ExpectedLookups: TypeAlias = Callable[[], Lookups | None] | None
@@ -307,7 +306,7 @@ class RangeReads(msgspec.Struct, eq=False):
             return lookups
         return lookups if score.gain > 0 or self._sender.oracle.is_far(entry.leaseholder) else None
 
-    async def _first_groups(self, groups: Sequence[tuple[CachedRange, T]]) -> Sequence[tuple[CachedRange, T]]:
+    async def _first_groups[T](self, groups: Sequence[tuple[CachedRange, T]]) -> Sequence[tuple[CachedRange, T]]:
         """Return the groups for a round without a timestamp: all if it is latched, else one whose leaseholder is the oracle too.
 
         If there is none, take a timestamp, and return all groups.

@@ -25,7 +25,6 @@ from dsdb.scheduler import turn
 from dsdb.storage.keys import KEY_MIN, Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
-T = TypeVar("T")
 P = TypeVar("P", bytes, Span)
 Groups: TypeAlias = Sequence[tuple[CachedRange, tuple[P, ...]]]
 """Keys or spans, by range."""
@@ -105,7 +104,7 @@ class Sender(msgspec.Struct, eq=False):
         """Return the range that holds a key.  Raises KvError."""
         return self.router.cache.lookup(key) or await self.router.lookup(key)
 
-    async def round(self, asks: Sequence[Callable[[], Awaitable[T]]], *, are_begun: bool = False) -> list[T | KvError]:
+    async def round[T](self, asks: Sequence[Callable[[], Awaitable[T]]], *, are_begun: bool = False) -> list[T | KvError]:
         """Run calls concurrently, and return the result or the KvError of each, in their order.
 
         are_begun: all but the first are under way already (`begin`), so this task can wait for one after the other.
@@ -252,7 +251,7 @@ class PatientSender(Sender):
         """Return the range that holds a key.  Raises KvError."""
         return self.router.cache.lookup(key) or await self._patiently(KEY_MIN, partial(self.router.lookup, key))
 
-    async def _patiently(self, key: bytes, call: Callable[[], Awaitable[T]]) -> T:
+    async def _patiently[T](self, key: bytes, call: Callable[[], Awaitable[T]]) -> T:
         deadline = self.now() + PATIENCE_S
         while True:
             began = self.now()
@@ -288,7 +287,7 @@ def abandon(firsts: Sequence[FirstTry | None]) -> None:
             first.answer.abandon()
 
 
-def _request_of(
+def _request_of[P: (bytes, Span)](
     entry: CachedRange, group: tuple[P, ...], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
 ) -> tuple[bytes, Callable[[RangeDescriptor], Request]]:
     """Return the key and the function with which to `send` the request for one group."""
@@ -302,7 +301,7 @@ def _request_of(
     return first if isinstance(first, bytes) else first.start, make
 
 
-async def run_all(asks: Sequence[Callable[[], Awaitable[T]]], *, are_begun: bool = False) -> list[T | KvError]:
+async def run_all[T](asks: Sequence[Callable[[], Awaitable[T]]], *, are_begun: bool = False) -> list[T | KvError]:
     """Run calls concurrently, and return the result or the KvError of each, in their order.  are_begun: as in `Sender.round`."""
     if are_begun or len(asks) == 1:
         return [await _catch(ask) for ask in asks]
@@ -317,7 +316,7 @@ async def run_all(asks: Sequence[Callable[[], Awaitable[T]]], *, are_begun: bool
     return [found[number] for number in range(len(asks))]
 
 
-async def _catch(ask: Callable[[], Awaitable[T]]) -> T | KvError:
+async def _catch[T](ask: Callable[[], Awaitable[T]]) -> T | KvError:
     try:
         return await ask()
     except KvError as error:

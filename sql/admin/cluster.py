@@ -1,7 +1,6 @@
 """The statements that administer the cluster: ALTER NODE, SCATTER, CONFIGURE, SPLIT AT, UNSPLIT, CANCEL, and cluster settings."""
 
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from dsdb.sql.bind.context.binder import Compiled, StatementBinder
 from dsdb.sql.bind.context.session import find_table, names_of
@@ -47,7 +46,6 @@ from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 
-T = TypeVar("T")
 _SETTING_COLUMNS = tuple(ResultColumn(name, TEXT) for name in ("name", "value", "default_value", "description"))
 
 
@@ -174,7 +172,7 @@ async def _raise_version(setting: ClusterSetting, text: str | None, execution: E
     await catalogs.raise_format(what, version, committed=execution.session.note_commit)
 
 
-async def _translate_refusal(command: Awaitable[T]) -> T:
+async def _translate_refusal[T](command: Awaitable[T]) -> T:
     try:
         return await command
     except RefusedError as error:

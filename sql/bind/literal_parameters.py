@@ -125,7 +125,7 @@ def apply_steps_to_many(steps: Sequence[LiteralStep], values: Sequence[Sequence[
     try:
         for index, function in steps:
             results.append(list(map(function, zip(*results) if index is None else results[index])))
-    except (SqlError, LiteralMismatchError):
+    except SqlError, LiteralMismatchError:
         fitting, unfit = [], []
         for at, own in enumerate(zip(*values)):
             try:

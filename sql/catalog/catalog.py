@@ -12,7 +12,7 @@ import itertools
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -98,7 +98,6 @@ class VersionChange(msgspec.Struct, frozen=True, array_like=True):
     changed: tuple[tuple[str, int], ...]
 
 
-_InSchemaT = TypeVar("_InSchemaT", bound=TableDescriptor | SequenceDescriptor | Member)
 _draft_versions = itertools.count(-1, -1)
 _NOTHING: Mapping[str, Any] = {}
 _Mention: TypeAlias = tuple[str, int, str]
@@ -352,7 +351,7 @@ class Catalog:
         """List the members that have a KIND, in the order of `tables`."""
         return self.in_order(self._members(self._mentioned.get((_MEMBER, database_id, kind), ())))
 
-    def in_order(self, found: Iterable[_InSchemaT]) -> Sequence[_InSchemaT]:
+    def in_order[InSchemaT: TableDescriptor | SequenceDescriptor | Member](self, found: Iterable[InSchemaT]) -> Sequence[InSchemaT]:
         """Sort some objects of a database as `tables` does."""
         schemas = self._by_id["schema"]
         return tuple(sorted(found, key=lambda each: (schemas[each.schema_id].name if each.schema_id in schemas else "", each.name)))

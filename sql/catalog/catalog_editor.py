@@ -1,7 +1,7 @@
 """Collects the changes of one new version of the catalogue."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar, cast
+from typing import cast
 
 import msgspec
 
@@ -18,8 +18,6 @@ from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed
 from dsdb.sql.catalog.table_fields import overrides_job
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.timestamp import Timestamp
-
-_DescriptorT = TypeVar("_DescriptorT", bound=AnyDescriptor)
 
 
 class CatalogEditor:
@@ -94,9 +92,9 @@ class CatalogEditor:
                 found["table", parent_id] = parent, listing
         return found
 
-    def current(self, descriptor: _DescriptorT) -> _DescriptorT | None:
+    def current[DescriptorT: AnyDescriptor](self, descriptor: DescriptorT) -> DescriptorT | None:
         """Return a descriptor with the changes so far; None if it has been removed."""
-        return cast("_DescriptorT | None", self.changes.get(key_of(descriptor), (None, descriptor))[1])
+        return cast("DescriptorT | None", self.changes.get(key_of(descriptor), (None, descriptor))[1])
 
     def put(self, new: AnyDescriptor) -> None:
         """Add a descriptor of any kind, or replace the one of its id.  A table gets its next version.  Its name is free."""

@@ -9,7 +9,7 @@ Invariants:
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.member import Member
@@ -19,7 +19,6 @@ from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import is_same_definition
 from dsdb.sql.catalog.table_caches import is_dropped
 
-T = TypeVar("T")
 _OF_PARTITIONS = ("partitions", "family", "ancestors")
 """Look-ups whose tables are not among the `named_tables`.  Locks, barriers and commits reach partitions through their parents."""
 
@@ -84,7 +83,7 @@ class RecordingCatalog(Catalog):
         self.__dict__.pop("_mentioned", None)
         self.__dict__.pop("objects", None)
 
-    def _recorded(self, answer: T, method: str, *arguments: int | str) -> T:
+    def _recorded[T](self, answer: T, method: str, *arguments: int | str) -> T:
         self._lookups[method, arguments] = answer
         return answer
 
@@ -204,7 +203,7 @@ def record_columns(catalog: object, table: TableDescriptor, positions: Iterable[
         catalog.read_columns.setdefault(table.table_id, set()).update([table.columns[position].column_id for position in positions])
 
 
-def whole_database(catalog: T, database_id: int) -> T | Catalog:
+def whole_database[T](catalog: T, database_id: int) -> T | Catalog:
     """Return the catalogue for a plan that looks objects up when it runs, and note that the plan depends on all those of a database."""
     if not isinstance(catalog, RecordingCatalog):
         return catalog

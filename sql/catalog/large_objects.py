@@ -12,7 +12,7 @@ Not here: reading and writing them (`dsdb.sql.large_objects`).
 """
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -45,7 +45,6 @@ ROUTINE = RoutineCall(
 )
 """What the functions of large objects are to a statement: a volatile routine that runs further statements as root."""
 
-_ListedT = TypeVar("_ListedT", bound=SchemaDescriptor | TableDescriptor | SequenceDescriptor | Member)
 _ROLES = array_of(REGROLE)
 _COLUMNS: Mapping[str, Mapping[str, SqlType]] = {
     OBJECTS: {"oid": OID, "owner": REGROLE, "grantees": _ROLES, "letters": array_of(TEXT), "grantors": _ROLES},
@@ -94,7 +93,9 @@ def stored_table(catalog: CatalogSnapshot, database_id: int, name: str) -> Table
     return None if schema is None else catalog.table(schema.schema_id, name)
 
 
-def users_own(catalog: CatalogSnapshot, database_id: int, listed: Iterable[_ListedT]) -> list[_ListedT]:
+def users_own[ListedT: SchemaDescriptor | TableDescriptor | SequenceDescriptor | Member](
+    catalog: CatalogSnapshot, database_id: int, listed: Iterable[ListedT]
+) -> list[ListedT]:
     """Return some schemas or relations of a database, without those that store its large objects."""
     schema = catalog.schema(database_id, SCHEMA)
     return list(listed) if schema is None else [each for each in listed if each.schema_id != schema.schema_id]

@@ -33,7 +33,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import trio
 
@@ -104,7 +104,6 @@ _TAKE_IDS_S = 5.0
 _LIFT_S = 5.0
 """How long a failed transaction tries to remove its barriers."""
 
-T = TypeVar("T")
 Answers: TypeAlias = dict[int, LeaseRow]
 """By node id."""
 
@@ -212,7 +211,7 @@ class CatalogLeases(NodeLease):
         with suppress(PortError, SqlError):
             await self._ask(await retried(pass_version), {})
 
-    async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None] | None = None) -> T:
+    async def change[T](self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None] | None = None) -> T:
         """Change the catalogue in one transaction, and return when every node uses the new version or has lost its lease.
 
         `edit` may run several times.  Raises what it raises, CannotConnectNowError, SerializationError, UnknownOutcomeError.
@@ -229,7 +228,7 @@ class CatalogLeases(NodeLease):
             await (self._publish(change) if committed is None else self._finish(change, committed))
         return result
 
-    async def _try_change(self, edit: Callable[[CatalogEditor], Awaitable[T]], taken: list[int]) -> tuple[T, NewVersion | None, bool]:
+    async def _try_change[T](self, edit: Callable[[CatalogEditor], Awaitable[T]], taken: list[int]) -> tuple[T, NewVersion | None, bool]:
         """Return the result of `edit`, the new version if there is one, and whether it has all changes.
 
         If not, it only has the parents' lists for new foreign keys (`CatalogEditor.missing_listings`), and the ids that `edit` has taken
@@ -529,7 +528,7 @@ class CatalogLeases(NodeLease):
 
         try:
             await self.change(edit)
-        except (PortError, SqlError):
+        except PortError, SqlError:
             pass  # their node, or a statement that waits for them, tries again
 
     async def wait_unbarred(self, table_id: int) -> None:

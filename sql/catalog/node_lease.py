@@ -24,7 +24,7 @@ import itertools
 import math
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 import trio
@@ -60,8 +60,6 @@ UNKNOWN_LEASE = "the catalogue cannot be reached: it is not known whether this n
 _RETRY_PAUSE_S = 0.005
 _BRIEF_PAUSES, _BRIEF_PAUSE_S = 25, 0.002
 """An answer waits so long for short statements.  After that the node also looks whether their leases have ended, or declines a promise."""
-
-T = TypeVar("T")
 
 
 class LeaseUsers(Protocol):
@@ -430,7 +428,7 @@ class NodeLease:
                 continue
             try:
                 await self.renew()
-            except (CannotConnectNowError, SerializationError, UnknownOutcomeError, SqlDiskFullError):
+            except CannotConnectNowError, SerializationError, UnknownOutcomeError, SqlDiskFullError:
                 # Try again in the next round.  Statements fail at their deadline meanwhile, and report it.
                 continue
 
@@ -519,12 +517,12 @@ class NodeLease:
         return True
 
 
-async def retried(attempt: Callable[[], Awaitable[T]]) -> T:
+async def retried[T](attempt: Callable[[], Awaitable[T]]) -> T:
     """Run a transaction on the catalogue, up to ATTEMPTS_MAX times while it conflicts with others."""
     for number in range(1, ATTEMPTS_MAX + 1):
         try:
             return await attempt()
-        except (TransactionRetryError, DeadlineExceededError):
+        except TransactionRetryError, DeadlineExceededError:
             await trio.sleep(_RETRY_PAUSE_S * number)
         except RangeUnavailableError as error:
             raise CannotConnectNowError(f"the catalogue cannot be reached: {error}") from error

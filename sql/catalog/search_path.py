@@ -15,7 +15,6 @@ import builtins
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
-from typing import TypeVar
 
 from dsdb.sql.catalog.code.casts import CAST_NAME, CastDescriptor
 from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
@@ -59,7 +58,6 @@ TEMPORARY_SCHEMA = "pg_temp"
 """Another name for the session's schema of temporary objects.  It comes first in search_path unless that names it."""
 BUILT_IN_TYPE_NAMES = frozenset(each.entry.name for each in DEFINITIONS.values() if not each.extension)
 """A user's type with one of these names needs its schema, whatever search_path is."""
-_MemberT = TypeVar("_MemberT", bound=Member)
 _PATH = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([^\s,"]+))\s*(?:,|$)')
 
 
@@ -213,7 +211,7 @@ class Names:
         """Find a collation, None for the default.  Raises UndefinedObjectError."""
         return find_collation(parts, self)
 
-    def member(self, parts: Sequence[str], kind: builtins.type[_MemberT]) -> _MemberT | None:
+    def member[MemberT: Member](self, parts: Sequence[str], kind: builtins.type[MemberT]) -> MemberT | None:
         """Find a member of a kind whose names are unique in a schema; None if there is none."""
         named = (each for schema_id in self._schema_ids(parts) for each in self.catalog.members_named(schema_id, parts[-1]))
         return next((each for each in named if isinstance(each, kind)), None)
@@ -308,8 +306,8 @@ class Names:
         """Do the same for the operators of a symbol."""
         return self._overloads(parts, OperatorDescriptor)
 
-    def _overloads(self, parts: Sequence[str], kind: builtins.type[_MemberT]) -> list[_MemberT]:
-        found: list[_MemberT] = []
+    def _overloads[MemberT: Member](self, parts: Sequence[str], kind: builtins.type[MemberT]) -> list[MemberT]:
+        found: list[MemberT] = []
         for schema_id in self._schema_ids(parts):
             if len(parts) > 1 or schema_id != self.catalog.temporary_schema_id:
                 named = [each for each in self.catalog.members_named(schema_id, parts[-1]) if isinstance(each, kind)]

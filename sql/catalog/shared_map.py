@@ -7,15 +7,12 @@ Invariants:
 from collections.abc import Iterator
 from itertools import chain, compress
 from operator import is_not
-from typing import Generic, TypeVar
 
-K = TypeVar("K")
-V = TypeVar("V")
 BUCKETS = 256
 """The square root of the number of entries in a very large catalogue."""
 
 
-class SharedMap(Generic[K, V]):
+class SharedMap[K, V]:
     """An empty map, or a copy of `base`.  Its keys have no order."""
 
     def __init__(self, base: "SharedMap[K, V] | None" = None) -> None:

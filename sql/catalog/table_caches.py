@@ -6,19 +6,16 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import virtual_schema
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 _caches: list[tuple[dict[Any, Any], Callable[[Any], TableDescriptor]]] = []
 
 
-def table_cache(table_of: Callable[[Any], TableDescriptor]) -> dict[K, V]:
+def table_cache[K, V](table_of: Callable[[Any], TableDescriptor]) -> dict[K, V]:
     """Return a new cache, which lasts as long as the process.  table_of: returns the table of a value."""
     cache: dict[K, V] = {}
     _caches.append((cache, table_of))

@@ -16,11 +16,10 @@ Not here: DuckDB's random values, which are drawn again.  A replay notices if th
 from collections import deque
 from collections.abc import Awaitable, Callable, Container
 from contextvars import ContextVar
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import msgspec
 
-T = TypeVar("T")
 Call: TypeAlias = tuple[Any, ...]
 """The name of a function, and its arguments."""
 
@@ -68,7 +67,7 @@ class CallRecord(msgspec.Struct, eq=False):
         """Tell whether an earlier run had an effect that this one lacks."""
         return any(results and call[0] not in _VOLATILE for call, results in self._earlier.items())
 
-    async def many(self, call: Call, count: int, make: Callable[[int], Awaitable[list[T]]]) -> list[T]:
+    async def many[T](self, call: Call, count: int, make: Callable[[int], Awaitable[list[T]]]) -> list[T]:
         """Return the results of so many equal calls.  make: makes a number of them.  Raises OtherCallsError."""
         earlier = self._earlier.get(call)
         found = [earlier.popleft() for _ in range(min(count, len(earlier)))] if earlier else []
@@ -82,7 +81,7 @@ class CallRecord(msgspec.Struct, eq=False):
         self._keep(call, made)
         return found + made if found else made
 
-    async def once(self, call: Call, make: Callable[[], Awaitable[T]]) -> T:
+    async def once[T](self, call: Call, make: Callable[[], Awaitable[T]]) -> T:
         """Return the result of a call with an effect.  Raises OtherCallsError."""
         call = tuple([(len(each), hash(each)) if isinstance(each, str) and len(each) > ARGUMENT_CHARS_MAX else each for each in call])
         earlier = self._earlier.get(call)
@@ -92,7 +91,7 @@ class CallRecord(msgspec.Struct, eq=False):
         self._keep(call, [result])
         return result
 
-    def value(self, call: Call, draw: Callable[[], T]) -> T:
+    def value[T](self, call: Call, draw: Callable[[], T]) -> T:
         """Return the result of a volatile function without an effect."""
         earlier = self._earlier.get(call)
         result: T = earlier.popleft() if earlier else draw()
@@ -109,7 +108,7 @@ RUNNING_CALLS: ContextVar[CallRecord | None] = ContextVar("calls of the running 
 """For functions that have no access to their statement; None outside a transaction block."""
 
 
-def recorded(name: str, draw: Callable[[], T], *arguments: object) -> Callable[[], T]:
+def recorded[T](name: str, draw: Callable[[], T], *arguments: object) -> Callable[[], T]:
     """Return a volatile function that gives the same values when its statement runs again.  arguments: what `draw` depends on."""
     assert name in _VOLATILE, name
     call = (name, *arguments)

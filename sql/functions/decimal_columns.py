@@ -229,7 +229,8 @@ def estimated(estimate: Callable[..., Estimate], exact: Callable[..., Decimal], 
 def _whole(estimates: Floats) -> Floats:
     """Truncate numbers.  Those that a small error could move across an integer give NaN."""
     low, high = np.trunc(estimates - 1e-9), np.trunc(estimates + 1e-9)
-    return np.where(low == high, low, np.nan)
+    whole: Floats = np.where(low == high, low, np.nan)
+    return whole
 
 
 def near_root(values: Floats) -> Estimate:

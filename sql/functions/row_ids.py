@@ -58,7 +58,7 @@ def _key_part(_: Sequence[SqlType], result: SqlType) -> Callable[[str, int], Dat
                 return parse_text(str(int(digits) - (0 if int(digits) < _WRAP // 2 else _WRAP)), result)
             texts = json.loads(bytes([int(digits[at : at + 3]) for at in range(1, len(digits), 3)]))
             return parse_text(texts[place], result) if isinstance(texts, list) and isinstance(texts[place], str) else None
-        except (ValueError, IndexError, RecursionError, SqlError):
+        except ValueError, IndexError, RecursionError, SqlError:
             return None
 
     return part

@@ -176,7 +176,7 @@ class TableChanges:
         return ChangedRows(pa.RecordBatch.from_arrays(typed, schema=self.schema), row_ids, key_at)
 
 
-async def stored_pages(prefix: bytes, reader: Callable[[], Transaction]) -> AsyncGenerator[list[tuple[bytes, bytes]], None]:
+async def stored_pages(prefix: bytes, reader: Callable[[], Transaction]) -> AsyncGenerator[list[tuple[bytes, bytes]]]:
     """Yield all rows of an index in order, a few MiB at a time, each with its key after the prefix.  Raises PortError."""
     span, limit = prefix_span(prefix), 16
     while rows := await reader().scan(span, limit=limit):
@@ -190,7 +190,7 @@ async def stored_pages(prefix: bytes, reader: Callable[[], Transaction]) -> Asyn
 
 async def stored_changes(
     pieces: AsyncIterator[VersionBatch], after: Timestamp, *, is_net: bool = False
-) -> AsyncGenerator[list[StoredChange], None]:
+) -> AsyncGenerator[list[StoredChange]]:
     """Pair each version with the one before it.  pieces: those since `after`, with their bases.  Raises their errors."""
     pending: list[tuple[Timestamp, bytes | None]] = []
     last_key = b""

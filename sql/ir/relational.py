@@ -17,6 +17,7 @@ Not here: visiting and replacing in whole trees (`rewriting`), and printing them
 import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple, Protocol, Self, TypeAlias, TypeVar
@@ -26,7 +27,6 @@ import msgspec
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, constant, sorted_values, split_type, with_sorted_values
 from dsdb.sql.ports.transactions import LockStrength, RowWait
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
@@ -35,7 +35,7 @@ ChangeInput: TypeAlias = "Callable[[Relational], Relational]"
 """Replaces a query by a query, an item by an item, and a query of WITH by one."""
 ChangeScalar: TypeAlias = Callable[[Scalar], Scalar]
 
-# A first plan lists the parts of its nodes a hundred times, and Python 3.11 makes and calls a function for each comprehension.
+# A first plan lists the parts of its nodes a hundred times.
 _name_of, _value_of, _columns_of = attrgetter("name"), attrgetter("value"), attrgetter("columns")
 _item_of, _condition_of, _query_of = attrgetter("item"), attrgetter("on"), attrgetter("query")
 

@@ -37,7 +37,7 @@ def relations_in(tree: Tree) -> list[Relational]:
     return nodes
 
 
-def find_relations(tree: Tree, class_: type[Node]) -> list[Node]:
+def find_relations[Node: Relational](tree: Tree, class_: type[Node]) -> list[Node]:
     """Return the relational nodes of one class."""
     return [node for node in relations_in(tree) if isinstance(node, class_)]
 
@@ -76,7 +76,7 @@ def first_position(scalar: Scalar) -> int | None:
     return min([node.position for node in nodes_in(scalar) if node.position is not None], default=None)
 
 
-def with_children(node: Node, change: ChangeInput) -> Node:
+def with_children[Node: Relational](node: Node, change: ChangeInput) -> Node:
     """Return a node with its inputs and the queries in its scalars replaced; the node itself if they all stay."""
     changed: dict[Relational, Relational] = {}
     for child in dict.fromkeys(node.children):
@@ -110,13 +110,13 @@ def transformed(query: Query, change: ChangeInput) -> Query:
     return result
 
 
-def with_own_scalars(node: Node, change: ChangeScalar) -> Node:
+def with_own_scalars[Node: Relational](node: Node, change: ChangeScalar) -> Node:
     """Return a node with its own scalars replaced; the node itself if they all stay."""
     changed = {id(scalar): new for scalar in node.scalars() if (new := change(scalar)) is not scalar}
     return cast(Node, node.with_parts(lambda child: child, lambda scalar: changed.get(id(scalar), scalar))) if changed else node
 
 
-def with_scalars_rewritten(node: Node, replace: Replace) -> Node:
+def with_scalars_rewritten[Node: Relational](node: Node, replace: Replace) -> Node:
     """Return a relational tree in which each scalar is `rewritten`."""
     inputs = {child: with_scalars_rewritten(child, replace) for child in node.inputs()}
     return with_own_scalars(with_children(node, lambda child: inputs.get(child, child)), lambda scalar: rewritten(scalar, replace))
@@ -179,7 +179,7 @@ def substitute_parameters(scalar: Scalar, parameters: Sequence[Datum]) -> Scalar
     return with_queries(scalar, lambda query: with_parameters(query, parameters)) if has_query(scalar) else scalar
 
 
-def with_parameters(node: Node, parameters: Sequence[Datum]) -> Node:
+def with_parameters[Node: Relational](node: Node, parameters: Sequence[Datum]) -> Node:
     """Do the same for a relational tree."""
     node = with_children(node, lambda child: with_parameters(child, parameters))
     if Parameter in map(type, node.scalar_nodes):

@@ -90,7 +90,7 @@ def _list_of(held: LargeObject) -> list[Parameter]:
     return [Parameter(array_of(type_), tuple(items) if held.grants else None) for type_, items in zip((OID, TEXT, OID), arrays)]
 
 
-async def every_object(table: TableDescriptor, txn: Transaction) -> AsyncGenerator[LargeObject, None]:
+async def every_object(table: TableDescriptor, txn: Transaction) -> AsyncGenerator[LargeObject]:
     """Yield all objects of a database, by its table OBJECTS.  Close the generator."""
     rows = rows_of(table)
     span = rows.span

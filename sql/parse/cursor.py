@@ -5,7 +5,7 @@ Not here: the nodes of trees (`dsdb.sql.parse.dialect`).  Clients parse COPY wit
 
 import difflib
 from collections.abc import Callable, Container
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.tokenizer import Token, TokenKind, check_depth
@@ -14,7 +14,6 @@ from dsdb.sql.text.characters import ascii_upper, is_digits
 from dsdb.sql.text.keywords import FUNCTION_NAMES, RESERVED, TOLERATED, word_set
 from dsdb.sql.text.unicode import folded_name
 
-T = TypeVar("T")
 TableName: TypeAlias = tuple[str, ...]
 """The parts of a dotted name, unquoted ones in lower case: (table,), (schema, table) or (database, schema, table)."""
 
@@ -162,7 +161,7 @@ class Cursor:
 
     # ---- Lists ----
 
-    def listed(self, item: Callable[[], T], *, may_end_in_comma: bool = False) -> list[T]:
+    def listed[T](self, item: Callable[[], T], *, may_end_in_comma: bool = False) -> list[T]:
         """Take one or more items with commas between them.  may_end_in_comma: as released versions allowed, though not before `)`."""
         if self.is_stored:
             self.take(",")
@@ -186,14 +185,14 @@ class Cursor:
             return False  # a keyword as the name of a column
         return not word or word in _AFTER_LIST or self.after(1) == "BY" or (word in ("LIMIT", "OFFSET") and self.after(1).isdigit())
 
-    def wrapped(self, item: Callable[[], T]) -> T:
+    def wrapped[T](self, item: Callable[[], T]) -> T:
         """Take an item in parentheses."""
         self.expect("(")
         found = item()
         self.expect(")")
         return found
 
-    def wrapped_list(self, item: Callable[[], T]) -> list[T]:
+    def wrapped_list[T](self, item: Callable[[], T]) -> list[T]:
         """Take one or more items in parentheses."""
         self.expect("(")
         items = self.listed(item)

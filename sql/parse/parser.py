@@ -13,7 +13,7 @@ Not here: which clauses are supported (the binders reject the others).
 """
 
 from collections.abc import Callable
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import msgspec
 
@@ -39,7 +39,6 @@ with deferrable_imports():
     from dsdb.sql.parse.session.result_partitions import parse_token
     from dsdb.sql.parse.stored_escapes import with_stored_escapes
 
-T = TypeVar("T")
 _ROW_VERBS = word_set("SELECT WITH VALUES TABLE ( INSERT UPDATE DELETE MERGE")
 _NAMED, _TOKENS = (exp.Column, exp.Table, exp.Parameter), (exp.Identifier, exp.Literal)
 
@@ -207,7 +206,7 @@ def parse_type(name: str) -> exp.DataType:
     return parse_part(name, Parser.type_name)
 
 
-def parse_part(text: str, production: Callable[[Parser], T]) -> T:
+def parse_part[T](text: str, production: Callable[[Parser], T]) -> T:
     """Parse a text that is one part of a statement.  Raises as `parse_statements` does."""
     parser = Parser(tokenize(text), text)
     found = production(parser)

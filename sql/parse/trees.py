@@ -11,13 +11,12 @@ Not here: the facts that the binder declares (`dsdb.sql.bind.facts`).
 
 import sys
 from collections.abc import Callable, Iterator
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from dsdb.sqlglot_copy import Expr, Query
 
 ParseTree: TypeAlias = Expr
 """A parsed expression or query, for modules that pass it on unread."""
-T = TypeVar("T")
 Node = TypeVar("Node", bound=Expr)
 
 
@@ -34,7 +33,7 @@ _NO_FACTS = _Facts()
 _names: set[str] = set()
 
 
-class Fact(Generic[T]):
+class Fact[T]:
     """A property that some nodes have, with a value of one type."""
 
     def __init__(self, name: str) -> None:
@@ -55,7 +54,7 @@ class Fact(Generic[T]):
         """Return the value for a node; None if it lacks the fact."""
         return (node._meta or _NO_FACTS).get(self._name)
 
-    def set(self, node: Node, value: T) -> Node:
+    def set[Node: Expr](self, node: Node, value: T) -> Node:
         """Give a node the fact, and return the node."""
         facts = node._meta = _Facts(node._meta or ())
         facts[self._name] = value
@@ -71,7 +70,7 @@ class Fact(Generic[T]):
 class Flag(Fact[bool]):
     """A fact without a value."""
 
-    def put(self, node: Node) -> Node:
+    def put[Node: Expr](self, node: Node) -> Node:
         """Give a node the flag, and return the node."""
         return self.set(node, True)
 
@@ -98,18 +97,18 @@ def least_position(tree: Expr) -> int | None:
     return min(starts) + 1 if starts else None
 
 
-def at_position(node: Node, position: int | None) -> Node:
+def at_position[Node: Expr](node: Node, position: int | None) -> Node:
     """Give a node a position, and return the node."""
     return node if position is None else START.set(node, position - 1)
 
 
-def at_offsets(node: Node, start: int, end: int) -> Node:
+def at_offsets[Node: Expr](node: Node, start: int, end: int) -> Node:
     """Give a new node the offsets of the first and the last character of its token, and return the node."""
     node._meta = _Facts(start=start, end=end)
     return node
 
 
-def without_positions(tree: Node) -> Node:
+def without_positions[Node: Expr](tree: Node) -> Node:
     """Remove the positions from a tree that is used in another text than its own.  Return the tree."""
     for node in walk(tree):
         START.remove(node)
@@ -117,7 +116,7 @@ def without_positions(tree: Node) -> Node:
     return tree
 
 
-def with_facts_of(source: Expr, node: Node) -> Node:
+def with_facts_of[Node: Expr](source: Expr, node: Node) -> Node:
     """Replace the facts of a node by those of another, and return the node."""
     node._meta = source._meta
     return node
@@ -152,12 +151,12 @@ def outside_queries(tree: Expr) -> Iterator[Expr]:
     return walk(tree, lambda node: isinstance(node, Query))
 
 
-def find_all(tree: Expr, *classes: type[Node]) -> Iterator[Node]:
+def find_all[Node: Expr](tree: Expr, *classes: type[Node]) -> Iterator[Node]:
     """Yield the nodes of some classes, in the order of `walk`."""
     return (node for node in walk(tree) if isinstance(node, classes))
 
 
-def find(tree: Expr, *classes: type[Node]) -> Node | None:
+def find[Node: Expr](tree: Expr, *classes: type[Node]) -> Node | None:
     """Return the first node of `find_all`; None if there is none."""
     for node in walk(tree):
         if isinstance(node, classes):
@@ -165,7 +164,7 @@ def find(tree: Expr, *classes: type[Node]) -> Node | None:
     return None
 
 
-def copy_of(tree: Node) -> Node:
+def copy_of[Node: Expr](tree: Node) -> Node:
     """Copy a tree with its facts, as `Expr.copy` does."""
     root = _copy_node(tree, None, None, None)
     # A chain of operators is too deep for recursion.
@@ -185,7 +184,7 @@ def copy_of(tree: Node) -> Node:
     return root
 
 
-def _copy_node(node: Node, parent: Expr | None, name: str | None, index: int | None) -> Node:
+def _copy_node[Node: Expr](node: Node, parent: Expr | None, name: str | None, index: int | None) -> Node:
     """Copy one node.  The copy still has the parts of the original."""
     made = object.__new__(type(node))
     made.args = node.args.copy()

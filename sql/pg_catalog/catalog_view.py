@@ -7,7 +7,7 @@ Invariants:
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import msgspec
 
@@ -78,7 +78,6 @@ USER_OID = 9
 """Oid of the session's user, if it has no role."""
 _MEMBER_KINDS = {kind.DESCRIPTOR: kind for kind in KINDS if issubclass(kind, MemberObject)}
 _COMMENTED_KINDS = frozenset([*[kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")], DomainConstraint])
-_MemberT = TypeVar("_MemberT", bound=Member)
 _TABLES_MAX = 20_000
 _extension_users: dict[int, tuple[TableDescriptor, bool]] = table_cache(lambda known: known[0])
 """By table id: a version of the table, and whether it uses an extension."""
@@ -191,7 +190,7 @@ class CatalogView:
         """Return a statistics target as the session sees it.  target: -1 for the default."""
         return self.postgres.default_statistics_target if target < 0 else target
 
-    def members(self, kind: type[_MemberT]) -> list[_MemberT]:
+    def members[MemberT: Member](self, kind: type[MemberT]) -> list[MemberT]:
         """Return the database's descriptors of one kind, such as its domains."""
         return [each for each in self.catalog.members(self.database_id) if isinstance(each, kind)]
 

@@ -89,7 +89,7 @@ def read_type(view: CatalogView, text: str) -> int:
         return own
     try:
         return type_oid(type_from(parse_type(text), view.names.type))
-    except (UndefinedObjectError, FeatureNotSupportedError):
+    except UndefinedObjectError, FeatureNotSupportedError:
         raise UndefinedObjectError(f'type "{text}" does not exist') from None
     except SqlError as error:
         error.position = None  # it is one in another text

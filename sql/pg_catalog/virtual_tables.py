@@ -9,7 +9,6 @@ Invariants:
 
 from collections.abc import Collection, Sequence
 from functools import cached_property, partial
-from typing import TypeVar
 
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -27,7 +26,6 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
-T = TypeVar("T")
 Pair = tuple[int, Datum]
 """The position of a column, and a value."""
 
@@ -142,7 +140,7 @@ def rows_with(view: CatalogView, table: TableDescriptor, column: str, value: Dat
             return [dict(zip(names, row)) for row in end.value]
 
 
-async def _run_steps(steps: Steps[T]) -> T:
+async def _run_steps[T](steps: Steps[T]) -> T:
     """Do some work, and let other tasks run between its steps."""
     while True:
         try:

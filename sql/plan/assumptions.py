@@ -89,10 +89,10 @@ class Assumptions:
         return True
 
 
-def _taken(measure: Measure[T], parameters: Sequence[Datum]) -> T | None:
+def _taken[T](measure: Measure[T], parameters: Sequence[Datum]) -> T | None:
     try:
         return measure(parameters)
-    except (SqlError, ValueRangeError):
+    except SqlError, ValueRangeError:
         return None
 
 

@@ -18,7 +18,7 @@ Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.oper
 
 import enum
 from collections.abc import Callable, Sequence
-from functools import cache
+from functools import cache, cached_property
 from typing import Any, NamedTuple, Protocol, get_args
 
 import msgspec
@@ -38,7 +38,6 @@ from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.transactions import LockStrength, RowWait
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.partitions.tree import PartitionTree

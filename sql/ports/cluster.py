@@ -363,7 +363,7 @@ class OpenTransactionInfo(msgspec.Struct, frozen=True, kw_only=True):
 
     node_id: int
     session_id: int
-    attempt: builtins.bytes | None  # since Python 3.14 a plain `bytes` would mean the field below
+    attempt: builtins.bytes | None  # a plain `bytes` would mean the field below
     started_us: int
     state: str
     statement: str

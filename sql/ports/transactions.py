@@ -16,7 +16,7 @@ import builtins
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from enum import Enum, IntEnum, StrEnum, auto
-from typing import NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import NamedTuple, Protocol, TypeAlias
 
 import msgspec
 import numpy as np
@@ -32,9 +32,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.wanted_columns import WantedColumns
 
-T = TypeVar("T")
-
-KeyParts: TypeAlias = AsyncGenerator[Sequence[bytes], None]
+KeyParts: TypeAlias = AsyncGenerator[Sequence[bytes]]
 """Ascending keys, some thousands at a time.  The receiver closes it."""
 CommitGuard: TypeAlias = Callable[[], Awaitable[object]]
 """Runs before each try of a commit with writes, once its timestamp is issued.  It refuses the commit by raising PortError."""
@@ -407,7 +405,7 @@ class Transaction(Protocol):
 class BlockWriter(Protocol):
     """Writes many rows at once, as columnar blocks that no other transaction sees before the commit.  Not while the transaction reads."""
 
-    async def run_in_thread(self, work: Callable[[], T]) -> T:
+    async def run_in_thread[T](self, work: Callable[[], T]) -> T:
         """Call a function in a worker thread; at once where there are no threads, as in simulations."""
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
@@ -493,7 +491,7 @@ class StageRunner(Protocol):
 class TransactionState(msgspec.Struct, frozen=True, kw_only=True):
     """State of a transaction.  writes: keys that it has written; bytes: memory that these writes take."""
 
-    attempt: builtins.bytes  # since Python 3.14 a plain `bytes` would mean the field below
+    attempt: builtins.bytes  # a plain `bytes` would mean the field below
     read_timestamp: Timestamp | None
     writes: int
     bytes: int

@@ -12,7 +12,7 @@ Invariants:
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -55,8 +55,6 @@ from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
 from dsdb.sql.types.sql_type import TIMESTAMPTZ
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.timestamp import Timestamp, after, from_milliseconds
-
-T = TypeVar("T")
 
 TRIES = 20
 """Attempts to write the row of a slot while others write it."""
@@ -225,7 +223,7 @@ class Slots:
 
         await self._commit(write)
 
-    async def _commit(self, write: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def _commit[T](self, write: Callable[[Transaction], Awaitable[T]]) -> T:
         for left in reversed(range(TRIES)):
             txn = self._services.begin()
             result = await write(txn)

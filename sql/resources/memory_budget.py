@@ -32,7 +32,6 @@ from typing import TypeVar
 from dsdb.sql.errors import OutOfMemoryError
 from dsdb.sql.resources.worker_thread import is_statement_heavy
 
-T = TypeVar("T")
 RowT = TypeVar("RowT", bound=tuple[object, ...])
 
 FREE_BYTES = 128 << 10
@@ -249,7 +248,7 @@ def hold_items(count: int) -> Holding:
     return holding
 
 
-def tied(rows: T, owner: object) -> T:
+def tied[T](rows: T, owner: object) -> T:
     """Return `rows`, for instance a table, and let `owner`, which has their holding, exist as long as they do."""
     weakref.finalize(rows, id, owner).atexit = False
     return rows

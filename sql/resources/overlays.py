@@ -1,12 +1,10 @@
 """A second handle on an object, in which a few attributes have other values."""
 
 from functools import cache
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def overlay(original: T, **attributes: object) -> T:
+def overlay[T](original: T, **attributes: object) -> T:
     """Return an object of the same class with its own values of some attributes.
 
     It shares all other attributes with the original, for reading and for writing.  Unlike a proxy, its methods see the new values.

@@ -12,7 +12,6 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Hashable
 from contextvars import ContextVar
-from typing import TypeVar
 
 import trio
 
@@ -26,8 +25,6 @@ TOKEN_CHARS = 5
 TABLE_TOKENS = 40
 """Planning the tree takes as long for each table as binding so many tokens."""
 
-M = TypeVar("M")
-T = TypeVar("T")
 
 _tokens_left: ContextVar[int | None] = ContextVar("tokens that the loop may still plan", default=None)
 _running: "trio.lowlevel.RunVar[dict[Hashable, trio.Event]]" = trio.lowlevel.RunVar("planning in threads")
@@ -45,7 +42,7 @@ def expect_tokens(tokens: int) -> None:
         _tokens_left.set(left - tokens)
 
 
-async def plan_once(
+async def plan_once[T, M](
     key: Hashable, known: Callable[[], T | None], make: Callable[[], M], keep: Callable[[M], T], tokens: int, *, is_long: bool
 ) -> T:
     """Make something that a cache lacks, and keep it there.
@@ -75,7 +72,7 @@ async def plan_once(
     return await share_work(key, known, in_thread)
 
 
-async def share_work(key: Hashable, known: Callable[[], T | None], work: Callable[[], Awaitable[T]]) -> T:
+async def share_work[T](key: Hashable, known: Callable[[], T | None], work: Callable[[], Awaitable[T]]) -> T:
     """Do some work that fills a cache, unless another task is at it, and `known` then finds its result.  key: as for `plan_once`."""
     if is_threadless():
         return await work()
@@ -92,7 +89,7 @@ async def share_work(key: Hashable, known: Callable[[], T | None], work: Callabl
         ended.set()
 
 
-def _as_heavy(make: Callable[[], M]) -> M:
+def _as_heavy[M](make: Callable[[], M]) -> M:
     # A heavy statement leaves the loop's caches alone.  The thread has its own copy of the mark.
     mark_statement(True)
     return make()

@@ -6,7 +6,7 @@ The garbage collector learns of evicted values through listeners, and of values 
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 from weakref import WeakSet
 
 V = TypeVar("V")
@@ -49,7 +49,7 @@ class DropNotice:
             listener(self._value)
 
 
-class SizedCache(Generic[V]):
+class SizedCache[V]:
     """A cache with limits for entries and bytes.  Not thread-safe."""
 
     def __init__(self, *, bytes_max: int, entries_max: int) -> None:
@@ -107,7 +107,7 @@ class SizedCache(Generic[V]):
             self._large.pop(key, None)
 
 
-class _CountingLookup(dict[object, V | None], Generic[V]):
+class _CountingLookup[V](dict[object, V | None]):
     """Has the values whose uses have reached USES_MAX.  It looks the others up in the cache, and counts that."""
 
     __slots__ = ("_uses", "_values")

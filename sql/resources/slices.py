@@ -9,14 +9,11 @@ Invariants:
 """
 
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
 
 from dsdb.scheduler import turn
 
 SLICE_VALUES = 1_024
 SLICE_ROWS_MAX = 256
-
-RowsT = TypeVar("RowsT", bound=Sequence[object])
 
 
 def slice_rows(width: int) -> int:
@@ -24,7 +21,7 @@ def slice_rows(width: int) -> int:
     return max(1, min(SLICE_ROWS_MAX, SLICE_VALUES // max(width, 1)))
 
 
-def slices(rows: RowsT, width: int) -> Iterable[RowsT]:
+def slices[RowsT: Sequence[object]](rows: RowsT, width: int) -> Iterable[RowsT]:
     """Cut rows of `width` values into consecutive slices."""
     if len(rows) <= 1:
         return (rows,)

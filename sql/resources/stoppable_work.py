@@ -12,12 +12,9 @@ Invariants:
 import ctypes
 import threading
 from collections.abc import Callable
-from typing import TypeVar
 
 from dsdb.low_level import Optimisation, is_usable
 from dsdb.thread_frames import frames_of_thread
-
-T = TypeVar("T")
 
 RETRY_S = 0.01
 """Pause between two attempts to stop a thread."""
@@ -52,7 +49,7 @@ class StoppableWork:
         self._thread: int | None = None
         self._is_stopped = False
 
-    def run(self, function: Callable[[], T]) -> T:
+    def run[T](self, function: Callable[[], T]) -> T:
         """Call the function in this thread.  Raises WorkStopped."""
         try:
             return self._call(function)
@@ -61,7 +58,7 @@ class StoppableWork:
             with self._lock:
                 pass
 
-    def _call(self, function: Callable[[], T]) -> T:
+    def _call[T](self, function: Callable[[], T]) -> T:
         self._thread = threading.get_ident()
         if self._is_stopped:
             raise WorkStopped
@@ -80,9 +77,9 @@ class StoppableWork:
 
     def _interrupt(self) -> bool:
         """Raise the exception in the thread if that is safe.  Return whether the function still runs."""
-        with self._lock, frames_of_thread(self._thread or 0) as frames:
+        with self._lock:
             is_safe = True
-            for frame in frames:
+            for frame in frames_of_thread(self._thread or 0):
                 if frame.f_code is StoppableWork._call.__code__ and frame.f_locals.get("self") is self:
                     if is_safe:
                         ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread or 0), ctypes.py_object(WorkStopped))

@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from functools import partial
 from itertools import chain, compress
 from operator import length_hint
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import trio
 
@@ -43,9 +43,6 @@ _NESTED = frozenset({tuple, list, ShapedArray})
 _is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
 _is_threadless: ContextVar[bool] = ContextVar("is_threadless", default=False)
 _threads: "trio.lowlevel.RunVar[dict[str, trio.CapacityLimiter]]" = trio.lowlevel.RunVar("threads for heavy statements")
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 def are_heavy(values: Sequence[Any]) -> bool:
@@ -93,7 +90,7 @@ def mark_if_long(text: str) -> None:
         _is_heavy.set(True)
 
 
-async def run_in_thread_if_heavy(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:
+async def run_in_thread_if_heavy[**P, T](work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:
     """Call a function: in a worker thread if the statement is heavy, else at once."""
     if not _is_heavy.get():
         return work(*arguments, **options)
@@ -110,17 +107,17 @@ def without_threads() -> Iterator[None]:
         _is_threadless.reset(token)
 
 
-def run_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
+def run_in_thread[**P, T](work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
     """Call a function in a worker thread, for work that grows with a text or a message.  *Cancellation* stops the work."""
     return _run("texts", partial(work, *arguments, **options))
 
 
-def evaluate_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
+def evaluate_in_thread[**P, T](work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
     """Do the same for work on the values of rows, which may take any time."""
     return _run("values", partial(work, *arguments, **options))
 
 
-def encode_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
+def encode_in_thread[**P, T](work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> Awaitable[T]:
     """Do the same for encoding a slice of a result."""
     return _run("results", partial(work, *arguments, **options))
 
@@ -148,7 +145,7 @@ class _ThreadSlot:
         self._limiter.release_on_behalf_of(borrower)
 
 
-async def _run(kind: str, function: Callable[[], T]) -> T:
+async def _run[T](kind: str, function: Callable[[], T]) -> T:
     if _is_threadless.get():
         return function()
     try:

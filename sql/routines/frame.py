@@ -103,7 +103,7 @@ class Frame(msgspec.Struct, eq=False):
         """Do some work in place of a statement's plan, or as a statement of its own.  Raises SqlErrors."""
         raise NotImplementedError
 
-    def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
+    def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result]:
         """Run a statement, and yield its result with a part of the rows at a time; at least once.  Close the generator.
 
         Many rows wait in Arrow form, in a file if need be.  The caller may run statements, and commit, between two parts.

@@ -6,7 +6,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 import trio
 
@@ -26,8 +26,6 @@ from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.speculation import effect_of_language
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.storage.datum import Datum
-
-T = TypeVar("T")
 
 DEPTH_MAX = 500
 """Calls within calls."""
@@ -104,7 +102,9 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
         nesting.trigger_depth -= is_trigger
 
 
-def try_batch(execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], allowed: Allowed) -> Awaitable[T | None]:
+def try_batch[T](
+    execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], allowed: Allowed
+) -> Awaitable[T | None]:
     """Implement `call_batches.try_batch`."""
     return run_batch(compiled_body, execution, names, work, allowed)
 

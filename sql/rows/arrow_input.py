@@ -279,7 +279,7 @@ def _first_bad(array: pa.Array, check: Callable[[pa.Array], Any]) -> int:
         middle = (begin + end) // 2
         try:
             check(array.slice(begin, middle - begin))
-        except (pa.ArrowException, ValueError):
+        except pa.ArrowException, ValueError:
             end = middle
         else:
             begin = middle

@@ -532,7 +532,7 @@ async def _run_in_one_commit(
             await transactions.commit(session)
             result.notices += transaction.last_notices
             return result
-    except (UnknownOutcomeError, CannotConnectNowError):
+    except UnknownOutcomeError, CannotConnectNowError:
         raise
     except SqlError:
         session.locks.undo_attempt()

@@ -95,7 +95,7 @@ def with_literals(literals: AssignedLiterals, general: CachedPlan, formats: Form
                 values.append(read(text))
             else:
                 return None
-    except (SqlError, ClockWordError):
+    except SqlError, ClockWordError:
         return None
     return msgspec.structs.replace(general, converts=None, literals=[*values, *general.literals])
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from copy import copy
 from functools import partial
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 import msgspec
 
@@ -121,8 +121,6 @@ COLUMN_BYTES = 1_000
 OPEN_PARAMETERS_MAX = 4_096
 """A statement with more has no general plan, because the event loop compares their types."""
 
-M = TypeVar("M")
-T = TypeVar("T")
 
 _SMALL_KINDS = (Kind.BOOL, Kind.INT, Kind.FLOAT, Kind.DECIMAL, Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.INTERVAL, Kind.UUID)
 """Values of these kinds never make a statement heavy."""
@@ -347,7 +345,7 @@ class StatementPlanner:
         return made
 
 
-async def _bind_once(statement: ParsedStatement, known: Callable[[], T | None], make: Callable[[], M], keep: Callable[[M], T]) -> T:
+async def _bind_once[T, M](statement: ParsedStatement, known: Callable[[], T | None], make: Callable[[], M], keep: Callable[[M], T]) -> T:
     """Call `plan_once` for work that binds a statement.  The texts of a fingerprint share their tree."""
     parsed = statement.text if statement.literals is None else statement.literals.source
     with spending(Purpose.PLANNING):

@@ -12,7 +12,7 @@ import itertools
 import json
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.queries.whole_query import WholeQuery
@@ -44,7 +44,6 @@ KEYS_PER_PARTITION = 128
 KEYS_PER_PARTITION_MIN = 8
 """If the statistics have fewer, a query draws the sample."""
 
-T = TypeVar("T")
 _Keys: TypeAlias = dict[bytes, tuple[str, ...]]
 """The texts of keys, by bytes that have their order."""
 
@@ -180,7 +179,7 @@ def _keys(scan: KeyedScan, rows: Iterable[Row]) -> _Keys:
     return keys
 
 
-def _spaced(items: Sequence[T], count: int) -> list[T]:
+def _spaced[T](items: Sequence[T], count: int) -> list[T]:
     """Return the first item of each of so many equal parts."""
     return list(items) if len(items) <= count else [items[at * len(items) // count] for at in range(count)]
 

@@ -97,7 +97,7 @@ class InvertedEntries(IndexEntries):
         kept = olds & news if is_same_row and self.index.state is IndexState.PUBLIC else set()
         return [entry + old_key for entry in sorted(olds - kept)], [entry + key for entry in sorted(news - kept)]
 
-    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
+    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch]:
         """See `IndexEntries`.  The entries of a row come in no order."""
         entries, counts, first, size, unpaused = list[bytes](), list[int](), 0, 0, 0
         for begin in range(0, rows.num_rows, SLICE_ROWS_MAX):

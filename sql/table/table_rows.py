@@ -15,7 +15,7 @@ Invariants:
 from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from functools import cached_property, reduce
 from operator import itemgetter
-from typing import Any, NamedTuple, NoReturn, TypeAlias, TypeVar
+from typing import Any, NamedTuple, NoReturn, TypeAlias
 
 import numpy as np
 import pyarrow as pa
@@ -68,9 +68,6 @@ def picker(positions: Sequence[int]) -> Callable[[Sequence[Datum]], Row]:
     if len(positions) > 1:
         return itemgetter(*positions)
     return itemgetter(slice(positions[0], positions[0] + 1) if positions else slice(0))
-
-
-T = TypeVar("T")
 
 
 class _RefusingCodec(KeyCodec):
@@ -127,7 +124,7 @@ class TableRows:
         self.encode_batch: Callable[[pa.RecordBatch], list[bytes]] = self._codec.encode_batch
         self._memos: dict[object, Any] = {}
 
-    def memo(self, compute: Callable[[TableDescriptor], T]) -> T:
+    def memo[T](self, compute: Callable[[TableDescriptor], T]) -> T:
         """Return what a function says about this version of the table.  It is called once, and not for each statement."""
         if compute not in self._memos:
             self._memos[compute] = compute(self.table)
@@ -240,7 +237,7 @@ class TableRows:
         """Tell whether no other row may have the key of this row: not if NULL, which equals nothing, makes it distinct."""
         return not self._suffix_positions or None not in self._key_values(row)
 
-    def key_maker(self, positions: Sequence[int], define: Callable[[Sequence[Datum]], T]) -> Callable[[Sequence[Datum]], bytes | T]:
+    def key_maker[T](self, positions: Sequence[int], define: Callable[[Sequence[Datum]], T]) -> Callable[[Sequence[Datum]], bytes | T]:
         """Return a generated function from a row to the key of its values at some positions, which are in key order.
 
         define: does the same by `key_of`.  It gets the uncommon cases: NULL, invalid values, long keys and buckets.

@@ -202,7 +202,7 @@ class IndexEntries:
         """Positions of the entries' columns in the table's rows; None if entries must be computed row by row."""
         return self.positions if self._is_plain else None
 
-    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
+    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch]:
         """Yield the entries of many rows.  Pause if they must be computed."""
         is_included = await self.includes(rows)
         yield await self.of_included(rows if is_included is None else rows.filter(is_included))

@@ -18,9 +18,9 @@ KEYWORDS = KEYWORDS_OF_15.quoted | {word.lower() for word in _ONCE_RESERVED}
 ALL_KEYWORDS = KEYWORDS | KEYWORDS_OF_18.quoted
 """The same in a text for any version of dsdb or PostgreSQL."""
 _keywords = ContextVar("names that need quotes", default=KEYWORDS)
-_PART = r'\s*+(?:"(?:[^"]|""|(?!))*+"\s*+|[^."]++)'
+_PART = r'\s*+(?:"(?:[^"]|"")*+"\s*+|[^."]++)'
 """Unlike in PostgreSQL, a part without quotes may contain blanks, as in released versions."""
-_DOTTED_NAME = re.compile(rf"{_PART}(?:\.{_PART}|(?!))*+")
+_DOTTED_NAME = re.compile(rf"{_PART}(?:\.{_PART})*+")
 NAME_BYTES_MAX = 63
 """PostgreSQL's limit.  Only the names that dsdb generates keep to it."""
 _COMPARED_MAX = 2_000

@@ -29,11 +29,8 @@ from dsdb.storage.datum import INT32_MAX
 
 
 def repeated(pattern: str) -> str:
-    """Return a regular expression for any number of a pattern, which never gives one back and so needs no memory for them.
-
-    Python before 3.11.5 keeps the characters of a repetition that fails halfway, unless another alternative follows.
-    """
-    return f"(?:{pattern}|(?!))*+"
+    """Return a regular expression for any number of a pattern, which never gives one back and so needs no memory for them."""
+    return f"(?:{pattern})*+"
 
 
 _BLANK = f"[{BLANKS}]*"
@@ -64,7 +61,7 @@ def text_of_json(text: str, *, has_list_items: bool) -> str:
         return text
     try:
         return text_of_items(from_nested(_json_words(text.encode(), 0 if has_list_items else DIMENSIONS_MAX)))
-    except (msgspec.MsgspecError, ValueError):
+    except msgspec.MsgspecError, ValueError:
         return text
 
 

@@ -71,7 +71,7 @@ def parse_json(text: str) -> str:
     """
     try:
         _read_raw(within_depth(text))
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         _check_slowly(text)
     return text
 
@@ -109,7 +109,7 @@ def normalised(text: str) -> str:
             raise NumericOutOfRangeError("value overflows numeric format")
         _order_keys(value)
         return _printed(value, is_ordered=True)
-    except (msgspec.DecodeError, json.JSONDecodeError):
+    except msgspec.DecodeError, json.JSONDecodeError:
         _check_slowly(text)
         raise InvalidTextError(
             "invalid input syntax for type json", detail="Unicode high surrogate and low surrogate must be a pair."
@@ -123,7 +123,7 @@ def all_normalised(texts: list[str]) -> list[bytes] | None:
     try:
         _order_keys(values := list(map(_read_texts, texts)))
         return [msgspec.json.format(each, indent=0) for each in map(msgspec.json.encode, values)]
-    except (msgspec.DecodeError, RecursionError, NumericOutOfRangeError):
+    except msgspec.DecodeError, RecursionError, NumericOutOfRangeError:
         return None
 
 

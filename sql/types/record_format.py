@@ -23,8 +23,8 @@ from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 
 _NEEDS_QUOTES = deferrable_pattern(r'[(),"\\\t-\r ]')
-_FIELD = deferrable_pattern(r'(?:[^,)"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
-_PIECE = deferrable_pattern(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
+_FIELD = deferrable_pattern(r'(?:[^,)"\\]++|\\.|"(?:[^"\\]++|\\.)*+")*+', re.DOTALL)
+_PIECE = deferrable_pattern(r'\\(.)|"((?:[^"\\]++|\\.|"")*+)"', re.DOTALL)
 _ESCAPE = re.compile(r'\\(.)|"(")', re.DOTALL)
 _SELF_DESCRIBED = ValueShape(Kind.ROW, (ValueShape(Kind.BYTES), ValueShape(Kind.BYTES)))
 _TYPES_CACHED_MAX = 1_024

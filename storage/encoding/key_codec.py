@@ -19,7 +19,7 @@ import functools
 import struct
 from collections.abc import Callable, Sequence
 from itertools import groupby, repeat
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 import pyarrow as pa
@@ -37,8 +37,6 @@ NULL_FIRST, PRESENT, NULL_LAST = b"\x01", b"\x02", b"\x03"
 _PACKED_KINDS = frozenset({*key_parts.INTEGER_BOUNDS, Kind.FLOAT})
 _STRUCT_LETTERS = {1: "B", 4: "I", 8: "Q"}
 _BOOL_BYTES = {False: 0, True: 1}
-
-T = TypeVar("T")
 
 
 class KeyColumn(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -117,7 +115,7 @@ class KeyCodec:
         """
         return self._compile_encoder(len(self.columns), self._encode_all)
 
-    def row_encoder(
+    def row_encoder[T](
         self, positions: Sequence[int], prefix: bytes, bytes_max: int, define: Callable[[Sequence[Datum]], T]
     ) -> Callable[[Sequence[Datum]], bytes | T]:
         """Compile a function from a row to the key of its values at some positions.

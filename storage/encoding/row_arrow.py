@@ -415,7 +415,7 @@ def has_nul(texts: pa.Array) -> bool:
     width = {pa.string(): np.int32, pa.large_string(): np.int64}.get(texts.type)
     if width is not None:
         _, offsets, data = texts.buffers()
-        bounds = np.frombuffer(offsets, width)
+        bounds: np.ndarray = np.frombuffer(offsets, width)
         used = np.frombuffer(data or b"", np.uint8)[bounds[texts.offset] : bounds[texts.offset + len(texts)]]
         # This takes a fiftieth of the time of a search in each value.  A zero byte may also be under a NULL, so search then.
         if not len(used) or used.min() != 0:

@@ -72,7 +72,7 @@ def parsed_key(text: bytes, what: str) -> bytes:
     for decode in (bytes.fromhex, _from_base64):
         try:
             key = decode(words.decode("ascii"))
-        except (ValueError, binascii.Error):
+        except ValueError, binascii.Error:
             continue
         if len(key) == KEY_BYTES:
             return key

@@ -52,7 +52,7 @@ def read_store_key(directory: Path, key: bytes) -> bytes:
         raise EncryptionError(f"{path} is damaged: {error}") from None
     try:
         return AESGCM(derived_key(key, _PURPOSE)).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
-    except (exceptions.InvalidTag, ValueError):
+    except exceptions.InvalidTag, ValueError:
         raise EncryptionError(f"the key is not that of the store {directory}") from None
 
 

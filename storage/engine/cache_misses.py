@@ -15,11 +15,9 @@ Not here: the threads, and the decision that a disk is slow (`dsdb.store.shared.
 
 import threading
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 from dsdb.storage.engine.family import Family
-
-T = TypeVar("T")
 
 SERIAL_PLACES_MAX = 2
 """So many places take no longer without threads."""
@@ -86,7 +84,7 @@ class MissGuard:
         """Turn the guard on or off, from the event loop."""
         self._loop_thread, self.is_on = threading.get_ident(), is_on
 
-    def attempt(self, read: Callable[[], T], loaded: Container[Place] = ()) -> T:
+    def attempt[T](self, read: Callable[[], T], loaded: Container[Place] = ()) -> T:
         """Call a function in the event loop.  It must have no effect before its last read.  Raises CacheMiss."""
         outer, self.loaded = self.loaded, loaded
         try:

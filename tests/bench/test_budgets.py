@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from bench.calls.budgets import IS_REFERENCE, breaches, read_budgets, write_budgets
+from bench.calls.budgets import breaches, read_budgets, write_budgets
 from bench.calls.cases import CASES
 from bench.calls.counting import count
 from bench.calls.tracing import Tracer
@@ -21,7 +21,7 @@ def test_statements_keep_their_budgets(column: int) -> None:
     budgets = read_budgets()
     assert list(budgets) == list(CASES)
     counts = {name: cost.bytecodes.total() for name, cost in count(list(CASES), Tracer(), is_remote=bool(column))}
-    if os.environ.get("DSDB_REWRITE") and IS_REFERENCE:
+    if os.environ.get("DSDB_REWRITE"):
         for name, bytecodes in counts.items():
             budgets[name][column] = min(budgets[name][column], bytecodes)
         write_budgets(budgets)

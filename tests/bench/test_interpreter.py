@@ -1,4 +1,4 @@
-"""`make setup` takes the fastest Python; an older version wins if they are nearly as fast."""
+"""`make setup` takes the fastest build of the Python that dsdb needs."""
 
 import tomllib
 from pathlib import Path
@@ -7,12 +7,7 @@ import pytest
 
 from bench import interpreter
 
-OLD, NEW = Path("/a/python3.11"), Path("/b/python3.13")
-
-
-@pytest.mark.parametrize(("old", "new", "chosen"), [(1.0, 1.5, OLD), (1.1, 1.0, OLD), (1.5, 1.0, NEW)])
-def test_an_older_version_wins_if_it_is_nearly_as_fast(old: float, new: float, chosen: Path) -> None:
-    assert interpreter.choose(sorted([(old, OLD), (new, NEW)])) == chosen
+OLD, NEW = Path("/a/python3.14"), Path("/b/python3.14")
 
 
 @pytest.mark.parametrize(
@@ -24,7 +19,7 @@ def test_changes_of_the_machine_do_not_decide(machine: list[float]) -> None:
 
 
 def test_unsuitable_programs_are_left_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    broken = tmp_path / "python3.12"
+    broken = tmp_path / "python3.14"
     broken.write_text("#!/bin/sh\nexit 1\n")
     broken.chmod(0o755)
     monkeypatch.setattr(interpreter, "PLACES", (str(tmp_path),))
@@ -33,15 +28,17 @@ def test_unsuitable_programs_are_left_out(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 def test_a_supported_python_is_found_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, code in (("python3.12", 0), ("python3", 1)):
+    for name, code in (("python3.14", 0), ("python3", 1)):
         (tmp_path / name).write_text(f"#!/bin/sh\nwhile read line; do echo 1; done\nexit {code}\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setattr(interpreter.sys, "executable", str(tmp_path / "python3"))
     monkeypatch.setattr(interpreter, "PLACES", ())
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert interpreter.choose(interpreter.find()) == tmp_path / "python3.12"
+    assert interpreter.find()[0][1] == tmp_path / "python3.14"
 
 
 def test_pip_refuses_the_versions_that_make_leaves_out() -> None:
-    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
-    assert project["requires-python"] == f">=3.{interpreter.OLDEST[1]},<3.{interpreter.NEWEST[1] + 1}"
+    root = Path(__file__).parents[2]
+    project, minor = tomllib.loads((root / "pyproject.toml").read_text())["project"], int(interpreter.VERSION.removeprefix("3."))
+    assert project["requires-python"] == f">=3.{minor},<3.{minor + 1}"
+    assert (root / ".python-version").read_text() == f"{interpreter.VERSION}\n"

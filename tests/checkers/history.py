@@ -255,7 +255,7 @@ class History:
         path.write_bytes(b"\n".join(lines) + b"\n")
 
 
-def took_effect(history: History, writers: Mapping[T, Txn], seen: Callable[[Txn], Iterable[T]]) -> list[Txn]:
+def took_effect[T](history: History, writers: Mapping[T, Txn], seen: Callable[[Txn], Iterable[T]]) -> list[Txn]:
     """Return the transactions that certainly took effect: the acknowledged ones, and unknown ones whose writes one of these has read.
 
     writers: value → its transaction.  seen: returns the values that a transaction has read.

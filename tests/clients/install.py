@@ -60,11 +60,12 @@ def main() -> None:
 
 def find_compiled_sqlglot(*, installs: bool = False) -> Path | None:
     """Return a folder for Python's path with sqlglot and sqlglotc, which only some tests may see.  installs: get them with pip."""
-    version = importlib.metadata.version("sqlglot")
-    folder = ROOT / "build" / f"sqlglotc-{version}-{sys.implementation.cache_tag}"
+    folder = ROOT / "build" / f"sqlglotc-{importlib.metadata.version('sqlglot')}-{sys.implementation.cache_tag}"
     if installs and not folder.exists():
-        options = ("--quiet", "--no-deps", "--only-binary", ":all:", "--target", str(folder))
-        _run(sys.executable, "-m", "pip", "install", *options, f"sqlglot=={version}", f"sqlglotc=={version}")
+        # The wheels of sqlglotc may lag behind sqlglot, so pip chooses the latest version that dsdb accepts and that has them.
+        [accepted] = [each for each in importlib.metadata.requires("dsdb") or () if each.startswith("sqlglot")]
+        options = ("--quiet", "--only-binary", ":all:", "--target", str(folder))
+        _run(sys.executable, "-m", "pip", "install", *options, accepted.replace("sqlglot", "sqlglot[c]"))
     return folder if folder.exists() else None
 
 
@@ -85,7 +86,7 @@ def _run(*command: str) -> None:
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     try:
         done = subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, timeout=INSTALL_S, check=False).returncode == 0
-    except (subprocess.TimeoutExpired, FileNotFoundError):
+    except subprocess.TimeoutExpired, FileNotFoundError:
         done = False
     if not done:
         sys.stderr.write(f"failed: {' '.join(command)}; tests skip the programs that are missing\n")

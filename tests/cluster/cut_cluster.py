@@ -11,14 +11,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
 from dsdb.driver.connection import Connection
 from dsdb.testing import Cluster
-
-Result = TypeVar("Result")
 
 SLEEP = "SELECT pg_sleep(600)"
 """A statement that runs for minutes and takes no processor time."""
@@ -60,7 +57,7 @@ def ask(url: str, sql: str, *, column: int | None = None) -> list[tuple[object, 
     return rows if column is None else [(row[column],) for row in rows]
 
 
-def end_all(calls: Mapping[str, Callable[[], Result]], *, timeout_s: float) -> dict[str, Result]:
+def end_all[Result](calls: Mapping[str, Callable[[], Result]], *, timeout_s: float) -> dict[str, Result]:
     """Run calls in parallel threads and return their results.  Raises TimeoutError, which names the calls that hang."""
     given: dict[str, Result] = {}
 

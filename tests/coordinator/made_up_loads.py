@@ -3,7 +3,6 @@
 import itertools
 import random
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -35,10 +34,8 @@ from dsdb.storage.keys import KEY_MAX, SYSTEM_END, index_prefix
 from dsdb.store.load.range_settings import SplitLimits
 from dsdb.txn.sampling import Access
 
-T = TypeVar("T")
 
-
-def finished(steps: Steps[T]) -> T:
+def finished[T](steps: Steps[T]) -> T:
     while True:
         try:
             next(steps)

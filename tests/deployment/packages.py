@@ -24,7 +24,7 @@ from tests.deployment.image_files import ROOT, copy_as_docker, missing_from
 from tests.driver.manual_examples import PATIENCE_S, Terminal
 
 SOURCES = ("wheel", "sdist", "git", "image")
-PYTHONS = ("3.11", "3.14")
+PYTHONS = (sys.executable,)
 BUILT = ROOT / "build" / "packages"
 
 

@@ -1,7 +1,6 @@
 """A thread that runs Python code pauses while the event loop has work, and has no hook to pay for otherwise."""
 
 import contextlib
-import gc
 import sys
 import threading
 import time
@@ -86,13 +85,12 @@ def test_an_exception_anywhere_in_a_pause_does_not_block_the_loop(calls):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
-def test_a_busy_loop_closes_the_gate_an_idle_one_opens_it_and_a_cancellation_passes_it(monkeypatch):
-    monkeypatch.setattr(scheduler, "GATES_SHORT_WORK", True)
-
+def test_a_busy_loop_closes_the_gate_an_idle_one_opens_it_and_a_cancellation_passes_it():
     async def main():
         install_poller()
         gate, spinner = current_poller()._gate, Spinner()
         scheduler.CURRENT.scheduler.adapt(is_steady=True)
+        scheduler.begin_work().slices = 2 * scheduler.FREE_SLICES
         with trio.fail_after(PATIENCE_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(evaluate_in_thread, spinner)
@@ -108,25 +106,3 @@ def test_a_busy_loop_closes_the_gate_an_idle_one_opens_it_and_a_cancellation_pas
         assert not gate.computing
 
     trio.run(main)
-
-
-def test_a_pause_does_not_show_the_garbage_collector_the_stale_stack_of_a_generator(monkeypatch):
-    """Under a bare profile hook Python 3.11.2 does, and crashes if those objects have been freed."""
-    monkeypatch.setattr(thread_gate, "SLICE_S", 0.0)
-    gate, kept = ThreadGate(), object()
-
-    def resumed():
-        _ = [kept, (yield)]
-        yield gc.get_referents(generator)
-
-    def resume_at_a_closed_gate():
-        # No event lies between the closing and the generator.
-        state, _ = gate.computing.popitem()
-        _, found = thread_gate._c_api().resume_hooks(state), [*generator]
-        return found[0]
-
-    generator = resumed()
-    next(generator)
-    # Python 3.14 shows the live stack of a running generator, and so the function that it calls.
-    stale = [kept] if sys.version_info >= (3, 14) else [kept, gc.get_referents]
-    assert not any(each in stale for each in gate.run(resume_at_a_closed_gate, lambda *_: True))

@@ -462,7 +462,7 @@ def main() -> int:
             has_tls=arguments.tls,
             isolation=arguments.isolation,
         )
-    except (KeyboardInterrupt, SystemExit):
+    except KeyboardInterrupt, SystemExit:
         shutil.rmtree(directory)
         raise
     if faults:

@@ -223,7 +223,7 @@ def main(minutes: float, seed: int) -> None:
             soak.soak(postgres)
             soak.check_levels()
             soak.check_data(postgres.conninfo)
-        except (TimeoutError, RuntimeError, psycopg.Error):
+        except TimeoutError, RuntimeError, psycopg.Error:
             soak.faults.append(traceback.format_exc())
         finally:
             shutil.copy(postgres.folder / "log", directory / "postgres.log")

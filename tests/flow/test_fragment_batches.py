@@ -80,7 +80,7 @@ def test_a_query_runs_here_over_the_rows_of_a_node_that_lacks_its_functions(is_r
         duckdb = DuckdbRunner()
         older = FragmentRunner(Rows(500, 3), duckdb)
 
-        async def download(request: FragmentRequest) -> AsyncGenerator[FragmentOutput, None]:
+        async def download(request: FragmentRequest) -> AsyncGenerator[FragmentOutput]:
             queries.append(request.stage.sql)
             async for output in older.run(request):
                 yield output

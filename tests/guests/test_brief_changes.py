@@ -13,8 +13,6 @@ def note(what):
     frame = sys._getframe(2)
     while frame.f_globals.get("__name__") in ("os", "collections.abc"):  # the methods of os.environ
         frame = frame.f_back
-    if frame.f_globals.get("__name__") == "dsdb.thread_frames":
-        return  # the watchdog has seen a stall, which a busy machine may cause; Python 3.11 would crash without this change
     if (caller := frame.f_globals.get("__name__", "")).partition(".")[0] == "dsdb":
         changes.append(f"{caller}: {what}")
 

@@ -14,7 +14,7 @@
 A new rule gets a place in RULES, and a planted fault in `test_house`, which runs them all.
 """
 
-from tests.house_rules.characters import errors_are_ascii, possessive_groups_are_guarded, readers_know_only_ascii, unicode_has_one_version
+from tests.house_rules.characters import errors_are_ascii, readers_know_only_ascii, unicode_has_one_version
 from tests.house_rules.compiler import (
     facts_are_declared,
     only_the_binder_reads_parse_trees,
@@ -65,7 +65,6 @@ RULES: tuple[Rule, ...] = (
     names_say_something,
     nothing_is_pickled,
     errors_are_ascii,
-    possessive_groups_are_guarded,
     readers_know_only_ascii,
     unicode_has_one_version,
     errors_are_caught_by_name,

@@ -27,7 +27,6 @@ KEY_MAKERS = (
 )
 """Modules that change the case of users' texts, or split them into words."""
 
-_UNGUARDED_REPETITION = re.compile(r"(?<!\(\?!\))(?<!\()\)[*+]\+")
 
 _UNICODE_METHODS = {"strip", "lstrip", "rstrip", "split", "splitlines", "isspace", "isdigit", "isdecimal", "isnumeric"}
 _ONLY_ASCII = re.compile(r"isascii\(\)|\bdata\.")
@@ -45,14 +44,6 @@ def errors_are_ascii(tree: Tree) -> Iterator[Fault]:
             is_message = isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id.endswith(("Error", "Notice"))
             if is_message and any(isinstance(part, ast.Constant) and not str(part.value).isascii() for part in nodes_of(node)):
                 yield source.fault(node, "a message that is not ASCII", 'write "..." for an omission')
-
-
-def possessive_groups_are_guarded(tree: Tree) -> Iterator[Fault]:
-    """A possessive group of a regular expression ends in `|(?!)`, or Python before 3.11.5 keeps a repetition that fails halfway."""
-    for source in tree.sources:
-        for node in source.nodes if source.is_product else ():
-            if isinstance(node, ast.Constant) and _UNGUARDED_REPETITION.search(str(node.value)):
-                yield source.fault(node, "a possessive group", "add the alternative |(?!) at its end")
 
 
 def readers_know_only_ascii(tree: Tree) -> Iterator[Fault]:

@@ -65,7 +65,7 @@ def read_tree(root: Path) -> Tree:
         for path in sorted((root / room).rglob("*.py")):
             name = path.relative_to(root).as_posix()
             if "__pycache__" in name or name.startswith(("dsdb/sql/", "dsdb/storage/")):
-                continue  # rglob follows no links before Python 3.13, and their targets are read anyway
+                continue  # the targets of these links are read anyway
             module = name.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
             module = f"dsdb.{module}" if room in ("sql", "storage") else module
             text = path.read_text()

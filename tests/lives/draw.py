@@ -5,13 +5,11 @@ Names and values come from short lists, so that they collide: keys repeat, refer
 
 import random
 from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tests.lives.life import Life
 from tests.lives.schema import Column, Named, Relation, Schema, quoted
 from tests.lives.script import Step
-
-T = TypeVar("T")
 
 COLUMN_NAMES = ("a", "b", "c", "d", "e", "f", "g", "h", "Qty", "two words", "select", "größe", "call$x", "it's", 'q"q', "value")
 RELATION_NAMES = ("t", "u", "v", "w", "x", "y", "z", "Order", "my table", "a.b", "user", "o'clock")
@@ -104,16 +102,16 @@ class Draw:
     def maybe(self, text: str, share: float = 0.3) -> str:
         return text if self.chance(share) else ""
 
-    def pick(self, items: Iterable[T]) -> T:
+    def pick[T](self, items: Iterable[T]) -> T:
         """Raises UnfitError if there is none."""
         if not (items := list(items)):
             raise UnfitError
         return self.random.choice(items)
 
-    def one(self, *items: T) -> T:
+    def one[T](self, *items: T) -> T:
         return self.pick(items)
 
-    def some(self, items: Iterable[T], most: int = 2) -> list[T]:
+    def some[T](self, items: Iterable[T], most: int = 2) -> list[T]:
         """Return at least one of the items.  Raises UnfitError."""
         if not (items := list(items)):
             raise UnfitError

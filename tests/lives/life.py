@@ -14,7 +14,7 @@ import contextlib
 import re
 import shutil
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import psycopg
 
@@ -24,8 +24,6 @@ from tests.lives.known import known_difference
 from tests.lives.schema import Schema, read_schema
 from tests.lives.script import Command, Statement, Step
 from tests.lives.servers import ANSWER_S, DATABASE, Servers
-
-T = TypeVar("T")
 
 REFUSED = "0A000"
 ALWAYS_WRONG = ("XX000", "XX001", NO_ANSWER)
@@ -108,7 +106,7 @@ class Life:
         self.inspector = Session(servers, "psycopg", 1)
         """The session of commands: root, in UTC."""
 
-    def memory(self, kind: type[T]) -> T:
+    def memory[T](self, kind: type[T]) -> T:
         """Return this life's instance of a class, in which a family keeps what its commands remember."""
         if kind not in self._memories:
             self._memories[kind] = kind()

@@ -4,7 +4,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 from psycopg.conninfo import make_conninfo
@@ -15,8 +15,6 @@ from tests.differential.postgres import PostgresServer
 PATIENCE_S = 300.0
 LOGICAL = {"wal_level": "logical", "wal_retrieve_retry_interval": "200ms"}
 """Settings of a PostgreSQL that publishes, and whose subscriptions connect again at once."""
-
-T = TypeVar("T")
 
 
 def conninfo_of(cluster: ProcessCluster, database: str) -> str:
@@ -42,7 +40,7 @@ def run(conninfo: str, text: str) -> list[tuple[Any, ...]]:
         return cursor.fetchall() if cursor.description is not None else []
 
 
-def wait_until(condition: Callable[[], T], what: str, *, pause_s: float = 0.1, patience_s: float = PATIENCE_S) -> T:
+def wait_until[T](condition: Callable[[], T], what: str, *, pause_s: float = 0.1, patience_s: float = PATIENCE_S) -> T:
     """Wait for a true result, also while a server does not answer.  Raises TimeoutError."""
     deadline, error = time.monotonic() + patience_s, None
     while time.monotonic() < deadline:

@@ -196,7 +196,7 @@ async def until(condition: Callable[[], Awaitable[bool]], *, timeout_s: float = 
             try:
                 if await condition():
                     return
-            except (KvError, RpcError, SqlError, PortError):
+            except KvError, RpcError, SqlError, PortError:
                 pass
             await trio.sleep(0.2)
 

@@ -2,11 +2,9 @@
 
 import random
 from collections.abc import Callable
-from typing import TypeVar
 
 import trio
 
-T = TypeVar("T")
 SYNC_S = (0.0005, 0.001, 0.002, 0.01)
 
 
@@ -15,7 +13,7 @@ class PromptDisk:
 
     delay_s = 0.0
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         await trio.sleep(self.delay_s)
         return call()
 
@@ -37,7 +35,7 @@ class SimDisk:
         self.slowness = 1
         """Multiplies each delay."""
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         with trio.CancelScope(shield=True):
             await trio.sleep(self._chance.choice(self._delays_s) * self.slowness)
         return call()

@@ -15,13 +15,9 @@ A change in the number or order of random draws, here or in a carrier, gives eve
 
 import random
 from collections.abc import Hashable, Iterable
-from typing import Generic, TypeVar
-
-Name = TypeVar("Name", bound=Hashable)
-"""The name or number of a host."""
 
 
-class Links(Generic[Name]):
+class Links[Name: Hashable]:
     """The links between all hosts of one run."""
 
     def __init__(self, chance: random.Random, *, delay_ms: tuple[int, int] = (0, 3)) -> None:

@@ -21,7 +21,7 @@ import random
 import threading
 from collections import deque
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import outcome
 import trio
@@ -30,8 +30,6 @@ import trio._threads as trio_threads
 import trio._timeouts as trio_timeouts
 
 from dsdb.sql.catalog import table_caches
-
-T = TypeVar("T")
 
 FOREVER_S = 10_000.0
 """No code waits so long.  If the next event is further away, the run has hung."""
@@ -298,7 +296,7 @@ async def _sleep_until(deadline: float) -> None:
         raise trio.Cancelled._create(**_CANCEL_SOURCE)
 
 
-def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object, heap: EventHeap | None = None, seed: int = 1) -> T:
+def run_in_simulated_time[T](main: Callable[..., Awaitable[T]], *arguments: object, heap: EventHeap | None = None, seed: int = 1) -> T:
     """Run a program in simulated time.  Raises its error, or the error of a scheduled call."""
     heap = heap or EventHeap()
     # A node yields for each entry that it evicts, so the tables of earlier runs would change the order of tasks.
@@ -337,7 +335,7 @@ def _report_hang() -> None:
     raise AssertionError("\n  ".join([f"the run has not ended after {RUN_S_MAX:.0f} s", *sorted(lines)]))
 
 
-def run_simulation(heap: EventHeap, main: Callable[[], Awaitable[T]], seed: int) -> T:
+def run_simulation[T](heap: EventHeap, main: Callable[[], Awaitable[T]], seed: int) -> T:
     """Run a long simulation without garbage collection, which would take a tenth of the time."""
     # Freeze the imported modules, so that later collections skip them.
     if not gc.get_freeze_count():

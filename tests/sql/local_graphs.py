@@ -92,7 +92,7 @@ class LocalGraphs:
                 found.append((CachedRange(desc, StoreId(leader)), Span(start, end)))
         return found
 
-    async def _download(self, node: NodeId, method: Any, request: Any) -> AsyncGenerator[bytes, None]:
+    async def _download(self, node: NodeId, method: Any, request: Any) -> AsyncGenerator[bytes]:
         received = msgspec.msgpack.decode(msgspec.msgpack.encode(request), type=type(request))
         try:
             async with aclosing(self._tasks[node].kept.serve(received) if method is FETCH else self._tasks[node].serve(received)) as chunks:
@@ -103,7 +103,7 @@ class LocalGraphs:
 
     async def _stream(
         self, scan: TableScan, ts: Timestamp, _attempt: object, _overlay: object, count: Callable[[FragmentCounts], None]
-    ) -> AsyncGenerator[Chunk, None]:
+    ) -> AsyncGenerator[Chunk]:
         values = [value for span in scan.spans for _, value in self._txn.read_span(ts, span)]
         layouts = {layout.layout_id: layout for layout in scan.layouts}
         batch = decode_batches(values, layouts, scan.columns, initials_of(scan)).rename_columns(list(scan.names))

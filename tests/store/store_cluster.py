@@ -4,7 +4,6 @@ import heapq
 import random
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
-from typing import TypeVar
 
 import trio
 
@@ -31,7 +30,6 @@ from dsdb.store.shared.messages import PushResult
 from tests.sim.links import Links
 from tests.sim.simulated_time import run_in_simulated_time
 
-T = TypeVar("T")
 NEVER = 1e9
 TABLES = RangeId(2)
 
@@ -142,7 +140,7 @@ class Wire:
             raise TransportError("unreachable")
         self.snapshots += 1
 
-        async def carried() -> AsyncGenerator[bytes, None]:
+        async def carried() -> AsyncGenerator[bytes]:
             number = 0
             async for chunk in chunks:
                 number += 1
@@ -177,7 +175,7 @@ class HoldableDisk:
     def let_go(self) -> None:
         self._free.set()
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         await trio.sleep(self.sync_s)
         await self._free.wait()
         return call()

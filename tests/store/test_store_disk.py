@@ -239,7 +239,7 @@ def test_a_changed_byte_in_a_snapshot_is_noticed() -> None:
         plain = wire.send_snapshot
 
         async def send(to: StoreId, header: object, chunks: AsyncIterator[bytes]) -> None:
-            async def spoilt() -> AsyncGenerator[bytes, None]:
+            async def spoilt() -> AsyncGenerator[bytes]:
                 async for chunk in chunks:
                     yield chunk[:-1] + bytes((chunk[-1] ^ 1,))
 

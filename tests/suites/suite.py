@@ -97,7 +97,6 @@ class Suite(abc.ABC):
             return
         with tempfile.TemporaryDirectory(dir=self.folder) as folder:
             with tarfile.open(self.download(Path(folder))) as archive:
-                archive.extraction_filter = getattr(tarfile, "data_filter", None)  # new in Python 3.11.4
                 archive.extractall(folder)
             next(path for path in Path(folder).iterdir() if path.is_dir()).rename(self.source)
 

@@ -55,7 +55,7 @@ class Bank:
             txn.put(target, b"%d" % (there[1] + 1))
             await txn.commit()
             self.transferred += 1
-        except (PortError, SqlError):
+        except PortError, SqlError:
             pass  # the next transfer replaces it
         done.set()
 
@@ -69,7 +69,7 @@ class Bank:
     async def audit(self, parts: NodeParts) -> None:
         try:
             found = await parts.transactions.begin().scan(SPAN)
-        except (PortError, SqlError):
+        except PortError, SqlError:
             return
         sums = [int(value) for key, value in found if key in KEYS]
         assert (len(sums), sum(sums)) == (len(KEYS), len(KEYS) * BALANCE), found

@@ -69,8 +69,8 @@ static PyObject *count(PyObject *module, PyObject *is_on) {
     int was_counting = is_counting;
     is_counting = is_on == Py_True;
     current = NULL;
-    /* From Python 3.12 on, removing the trace function would rewrite the bytecode of all functions each time. */
-    if (is_counting || PY_VERSION_HEX < 0x030C0000) PyEval_SetTrace(is_counting ? trace : NULL, NULL);
+    /* Removing the trace function would rewrite the bytecode of all functions each time. */
+    if (is_counting) PyEval_SetTrace(trace, NULL);
     return PyBool_FromLong(was_counting);
 }
 

@@ -1,7 +1,7 @@
 """The prices of work, and the clock that adds them up.  Importing this compiles `meter.c`, which needs `cc` and Python's headers.
 
-The price of a bytecode is an average for Python 3.11 that includes the compiled code which it calls.  So the meter does not see work
-that moves into or out of compiled code, such as DuckDB's, nor the garbage collector.
+The price of a bytecode is an average, measured with Python 3.11, that includes the compiled code which it calls.  So the meter does
+not see work that moves into or out of compiled code, such as DuckDB's, nor the garbage collector.
 """
 
 import importlib.util

@@ -12,7 +12,7 @@ import contextlib
 import hashlib
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -26,8 +26,6 @@ COMPARISON_SETTING = f"{OWN_NAME}.comparison"
 _LOCK_WAIT_MS = 3_000
 """Time for the session of a killed command to end."""
 _LOCK_NOT_AVAILABLE = "55P03"
-
-T = TypeVar("T")
 
 
 class State(MigrationState, frozen=True, kw_only=True):
@@ -119,7 +117,7 @@ class Migration:
         """Store a value as a setting of the target database, which every role can read."""
         self.target.rows(f"ALTER DATABASE {quoted_name(self.database)} SET {setting} = {quoted_text(msgspec.json.encode(value).decode())}")
 
-    def stored(self, setting: str, type_: type[T]) -> T | None:
+    def stored[T](self, setting: str, type_: type[T]) -> T | None:
         """Return what `store` has stored, if anything."""
         text = database_settings(self.cluster, self.database).get(setting, "null")
         return None if text == "null" else msgspec.json.decode(text, type=type_)

@@ -142,7 +142,7 @@ class Switch:
         try:
             with new.cut_off_after(self._pause_limit_s):
                 self._new_freeze.finish_opening()
-        except (ServerError, KeyboardInterrupt):
+        except ServerError, KeyboardInterrupt:
             by_hand = f"run this in {old.name}: {self._old_freeze.opening_by_hand()}"
             hint = (
                 f"Bring {new} back, and run the same command again: it has all rows, and perhaps takes writes already. "

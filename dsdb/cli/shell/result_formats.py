@@ -334,7 +334,7 @@ def _texts(row: tuple[Any, ...], columns: Sequence[Column], *, null: str) -> lis
 
 
 def _csv_row(cells: Sequence[str]) -> str:
-    """Python 3.11's writer leaves a carriage return without quotes.  A single empty cell has them, because readers skip empty lines."""
+    """Return a line of CSV.  A single empty cell has quotes, because readers skip empty lines."""
     fields = ['"' + cell.replace('"', '""') + '"' if _CSV_SPECIAL.search(cell) else cell for cell in cells]
     return (",".join(fields) or '""') + "\n"
 

@@ -14,7 +14,7 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Generator, Hashable, Iterable, Iterator, Sequence
-from typing import Generic, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
 
 import msgspec
 
@@ -22,7 +22,6 @@ from dsdb.coordinator.groups.key_shapes import IndexShape, KeyShapes
 from dsdb.storage.keys import Span
 
 T = TypeVar("T")
-H = TypeVar("H", bound=Hashable)
 Steps: TypeAlias = Generator[None, None, T]
 """A computation that yields after at most some milliseconds of work, and returns its result."""
 
@@ -30,7 +29,7 @@ SLICE = 128
 """Items between two yields."""
 
 
-class DisjointSets(Generic[H]):
+class DisjointSets[H: Hashable]:
     """Union-find."""
 
     def __init__(self) -> None:

@@ -20,7 +20,6 @@ import logging
 import math
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -54,7 +53,6 @@ with deferrable_imports():
 
 log = logging.getLogger("dsdb.coordinator")
 
-T = TypeVar("T")
 
 BUSY = 0.4
 """Load is spread once a node is busy for this part of the time.  Below it, one range beside the oracle answers fastest."""
@@ -644,7 +642,7 @@ class LoadBalancer:
         layout = await self.regroup(is_forced=True)
         return layout if layout is not None and all(map(layout.is_bound, keys)) else None
 
-    async def compute(self, steps: Steps[T]) -> T:
+    async def compute[T](self, steps: Steps[T]) -> T:
         """Run a computation, and let the event loop run in between."""
         until = self._clock.now() + TURN_S
         while True:

@@ -13,7 +13,7 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from enum import Enum
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import anyio
 import anyio.to_thread
@@ -36,8 +36,6 @@ from dsdb.sql.ports.transaction_status import TransactionStatus
 if TYPE_CHECKING:
     import pyarrow as pa
 
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 END_S = 5.0
 """Time for a rollback or a Bye after the task was cancelled."""
@@ -52,7 +50,7 @@ class AsyncConnection:
         self._node = node
         self._lock = anyio.Lock()
 
-    async def call(self, work: Callable[..., T], *arguments: Any, **options: Any) -> T:
+    async def call[T](self, work: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a blocking function of the driver while no other task uses the connection."""
         async with self._lock:
             return await in_greenlet(work, *arguments, **options)
@@ -134,7 +132,9 @@ class AsyncConnection:
         """Return an asynchronous iterator over the notifications on the channels of LISTEN.  `Connection.notifies` describes it."""
         return AsyncNotifies(self._blocking, self.call, NotifyLimit(timeout, stop_after))
 
-    async def create_function(self, function: F, name: str | None = None, *, replace: bool = False, side_effects: bool = False) -> F:
+    async def create_function[F: Callable[..., Any]](
+        self, function: F, name: str | None = None, *, replace: bool = False, side_effects: bool = False
+    ) -> F:
         """Create a function in the database.  `Connection.create_function` describes it."""
         return await self.call(lambda: self._blocking.create_function(function, name, replace=replace, side_effects=side_effects))
 
@@ -169,7 +169,7 @@ class AsyncConnection:
         """The state that fail-overs have lost, for its pool."""
         return self._blocking.losses
 
-    async def run(self, work: Callable[["AsyncConnection"], Awaitable[T]], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
+    async def run[T](self, work: Callable[["AsyncConnection"], Awaitable[T]], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
         """Await `work(connection)` in a transaction, and again after SQLSTATE 40001 or 53000, so `work` may run several times."""
         retries = Retries(attempts_max)
         while True:

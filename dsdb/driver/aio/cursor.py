@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.cursor import Cursor
 from dsdb.driver.parameters.names import NO_PARAMETERS, Parameters
@@ -15,13 +15,11 @@ if TYPE_CHECKING:
     import polars
     import pyarrow as pa
 
-T = TypeVar("T")
-
 
 class Caller(Protocol):
     """The methods of a connection that its cursors use."""
 
-    def call(self, work: Callable[..., T], *arguments: Any, **options: Any) -> Awaitable[T]:
+    def call[T](self, work: Callable[..., T], *arguments: Any, **options: Any) -> Awaitable[T]:
         """Call a blocking function of the driver while no other task uses the connection."""
 
 

@@ -13,18 +13,17 @@ import errno
 import os
 import socket
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import anyio
 from greenlet import getcurrent, greenlet
 
 from dsdb.driver.wire import ABANDON_S
 
-T = TypeVar("T")
 Wait: TypeAlias = Callable[[], Awaitable[Any]]
 
 
-async def in_greenlet(work: Callable[..., T], *arguments: Any, **options: Any) -> T:
+async def in_greenlet[T](work: Callable[..., T], *arguments: Any, **options: Any) -> T:
     """Call a function of the blocking driver, and await whatever it waits for."""
     worker = greenlet(work)
     found = worker.switch(*arguments, **options)
@@ -66,7 +65,7 @@ class AsyncSocket(socket.socket):
 
         _awaited(wait)
 
-    def _when_ready(self, condition: Callable[[socket.socket], Awaitable[None]], call: Callable[..., T], *arguments: Any) -> T:
+    def _when_ready[T](self, condition: Callable[[socket.socket], Awaitable[None]], call: Callable[..., T], *arguments: Any) -> T:
         while True:
             try:
                 return call(*arguments)

@@ -10,7 +10,7 @@ import contextlib
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import anyio
 import anyio.to_thread
@@ -23,8 +23,6 @@ from dsdb.driver.lending import SIZE_MAX, WAIT_S, Lender, check_size, exhausted
 from dsdb.driver.target import parse_target
 from dsdb.driver.tenants import Tenant
 from dsdb.errors import InterfaceError
-
-T = TypeVar("T")
 
 
 class AsyncPool:
@@ -94,7 +92,7 @@ class AsyncPool:
             return await self._slots.acquire()
         raise exhausted(self._size_max, self._wait_s)
 
-    async def run(self, work: Callable[[AsyncConnection], Awaitable[T]], *, tenant: Tenant | None = None) -> T:
+    async def run[T](self, work: Callable[[AsyncConnection], Awaitable[T]], *, tenant: Tenant | None = None) -> T:
         """Call `AsyncConnection.run` with a connection of the pool."""
         async with self.connection(tenant=tenant) as connection:
             with connection.losses.muted(forgets=True):

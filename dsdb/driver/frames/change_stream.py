@@ -84,7 +84,7 @@ class ChangeStream:
     def __exit__(self, kind: type[BaseException] | None, value: BaseException | None, traceback: TracebackType | None) -> None:
         self.close()
 
-    def _rounds(self) -> "Generator[pa.RecordBatch, None, None]":
+    def _rounds(self) -> "Generator[pa.RecordBatch]":
         round_s, returned_at = ROUND_S, -QUIET_S
         try:
             while not self._is_closed:

@@ -150,7 +150,7 @@ class _Converter(NamedTuple):
             values = pa.DictionaryArray.from_arrays(pc.index_in(values, value_set=labels), labels)
         try:
             return values if self.is_widest else _restored(values, kept)
-        except (pa.ArrowException, OverflowError):
+        except pa.ArrowException, OverflowError:
             message = f'column "{self.column.name}" has a value that the type of its data frame does not hold'
             raise _NarrowTypeError(message, sqlstate="22000", hint=f"Cast it to {type_.base}, or fetch the whole result.") from None
 

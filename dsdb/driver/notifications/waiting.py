@@ -30,7 +30,7 @@ class Notifications:
     def _usable_wire(self) -> Wire:
         raise NotImplementedError
 
-    def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> Generator[Notify, None, None]:
+    def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> Generator[Notify]:
         """Yield the notifications on the channels of LISTEN, and wait for further ones.  They arrive only between transactions.
 
         timeout: stop after so many seconds; with 0, after those that have arrived.  stop_after: stop after so many notifications.

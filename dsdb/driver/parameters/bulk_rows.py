@@ -45,7 +45,7 @@ def table_of(rows: Sequence[Sequence[Any]]) -> "pa.Table | None":
     for at in range(len(rows[0])):
         try:
             array = _array_of(list(map(itemgetter(at), rows)))
-        except (pa.ArrowException, DatabaseError, OverflowError, ValueError):
+        except pa.ArrowException, DatabaseError, OverflowError, ValueError:
             return None
         if array is None:
             return None

@@ -76,7 +76,7 @@ def packed(rows: Sequence[Sequence[Any]]) -> list[Runs]:
 def _size_of(values: list[Any]) -> int:
     try:
         return len(msgspec.msgpack.encode(values))
-    except (UnicodeEncodeError, msgspec.EncodeError):
+    except UnicodeEncodeError, msgspec.EncodeError:
         # So the chunk gets its own pipeline, whose encoding reports the error.
         return MESSAGE_BYTES + 1
 

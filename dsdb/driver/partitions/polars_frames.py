@@ -43,7 +43,7 @@ def lazy_frame(reader: Reader, partitions: Sequence[Descriptor]) -> pl.LazyFrame
 def _pushed(predicate: pl.Expr, columns: Mapping[str, FilteredColumn]) -> str | None:
     try:
         return _condition(json.loads(predicate.meta.serialize(format="json")), columns, False)
-    except (pl.exceptions.PolarsError, RecursionError):
+    except pl.exceptions.PolarsError, RecursionError:
         return None
 
 
@@ -77,5 +77,5 @@ def _value(node: Any) -> Any:
         values = pl.select(pl.Expr.deserialize(io.StringIO(json.dumps(node)), format="json")).to_series()
         is_exact = getattr(getattr(values.dtype, "inner", values.dtype), "time_unit", "us") == "us"
         return values.to_arrow()[0].as_py() if is_exact else None
-    except (pl.exceptions.PolarsError, OverflowError, ValueError):
+    except pl.exceptions.PolarsError, OverflowError, ValueError:
         return None  # JSON has no NaN, and Python no year 10000

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias
 
 import msgspec
 import pyarrow as pa
@@ -49,8 +49,6 @@ COMPARED_ROWS = 1024
 _TRANSIENT = ("08001", "08004", "08006", "40", "53000", "53300", "57P")
 _IDENTITY = {"session_authorization": 1, "role": 2}
 """These settings come last, because they may give up the right to set others."""
-
-T = TypeVar("T")
 
 
 class Session(Protocol):
@@ -95,7 +93,7 @@ def decode_descriptor(partition: bytes) -> Descriptor:
     """Decode a descriptor.  Raises DataError."""
     try:
         return msgspec.msgpack.decode(partition, type=Descriptor)
-    except (TypeError, ValueError, msgspec.DecodeError):
+    except TypeError, ValueError, msgspec.DecodeError:
         raise error_of("22023", "invalid descriptor of a partition", hint="Give one item of adbc_execute_partitions()[0].") from None
 
 
@@ -361,7 +359,7 @@ def _batches(result: Inline | Streamed) -> Iterator[pa.RecordBatch]:
         yield batch
 
 
-def _retried(attempt: Callable[[], T], io: Io) -> T:
+def _retried[T](attempt: Callable[[], T], io: Io) -> T:
     deadline: float | None = None
     while True:
         try:

@@ -184,7 +184,7 @@ class _DeletePass:
             if transaction is None or _target_of(transaction.catalog, self._table_id) != self._target:
                 raise _TableChangedError
             await self._execute("COMMIT")
-        except (CannotConnectNowError, InsufficientPrivilegeError):
+        except CannotConnectNowError, InsufficientPrivilegeError:
             raise
         except SqlError as error:
             await self._execute("ROLLBACK")

@@ -7,7 +7,6 @@ Invariants:
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import TypeVar
 
 from dsdb.kv.ids import StoreId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
@@ -18,8 +17,6 @@ ASKED_MAX = 9
 """Ranges in a sample."""
 SAMPLES_MAX = 3
 """Samples of one call.  Another is taken if the answers show that ranges were split or merged."""
-
-T = TypeVar("T")
 
 
 async def main_leaseholder(router: Router, spans: Sequence[Span]) -> StoreId:
@@ -34,7 +31,7 @@ async def main_leaseholder(router: Router, spans: Sequence[Span]) -> StoreId:
     return Counter(store for key in keys if (store := replies[key].leaseholder) is not None).most_common(1)[0][0]
 
 
-def _sample(items: Sequence[T]) -> Sequence[T]:
+def _sample[T](items: Sequence[T]) -> Sequence[T]:
     return items if len(items) <= ASKED_MAX else [items[at * len(items) // ASKED_MAX] for at in range(ASKED_MAX)]
 
 

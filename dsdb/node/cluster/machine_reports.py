@@ -13,7 +13,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import trio
@@ -35,8 +35,6 @@ ANSWER_S = 4.0
 """Time limit for the other processes.  A check of readiness takes up to 3.5 s, and Prometheus waits for 10 s."""
 UNREADY_ANSWER_S = 0.5
 """The same if process 1 is not ready, which decides the answer."""
-
-T = TypeVar("T")
 
 
 class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
@@ -134,7 +132,7 @@ class MachineReports:
         done.wait(ANSWER_S if own.is_ready or own.is_refusing else UNREADY_ANSWER_S)
         return combined_health({number: replies.get(number, _SILENT) for number in range(1, self._count + 1)})
 
-    def _ask_others(self, parts: "NodeParts", method: Method[ReportRequest, T]) -> tuple[dict[int, T], threading.Event]:
+    def _ask_others[T](self, parts: "NodeParts", method: Method[ReportRequest, T]) -> tuple[dict[int, T], threading.Event]:
         """Begin to call the other processes.  Return their replies to come, by their numbers, and an event that says all have."""
         replies: dict[int, T] = {}
         done = threading.Event()

@@ -86,7 +86,7 @@ def stored_tables(read: Callable[[Span, View], list[tuple[bytes, bytes]]]) -> li
     """Return the tables in a replica of the system range, whose rows `read` returns; none if it cannot be read."""
     try:
         return [_decode_table(value) for _, value in read(prefix_span(system_key("table")), View(MAX_TIMESTAMP))]
-    except (StorageError, msgspec.DecodeError):
+    except StorageError, msgspec.DecodeError:
         return []
 
 

@@ -9,7 +9,6 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -44,8 +43,6 @@ NOTES_S = 1.0
 DROPS_MAX = 1000
 """Dropped tables that `jobs` lists at most."""
 
-T = TypeVar("T")
-RequestT = TypeVar("RequestT", bound=msgspec.Struct)
 
 _GARBAGE = msgspec.msgpack.Decoder(IndexGarbage).decode
 
@@ -245,7 +242,9 @@ class Steering:
 
     # ---- Calls to the coordinator ----
 
-    async def _ask_coordinator(self, method: Method[RequestT, T], request: RequestT, serve: Callable[[RequestT], Awaitable[T]]) -> T:
+    async def _ask_coordinator[RequestT: msgspec.Struct, T](
+        self, method: Method[RequestT, T], request: RequestT, serve: Callable[[RequestT], Awaitable[T]]
+    ) -> T:
         node_id = self._coordinating_node()
         if node_id is None:
             raise KvError(Unavailable("no node is known to coordinate the cluster now"))
@@ -253,7 +252,7 @@ class Steering:
             return await serve(request)
         return await self._peers.call(node_id, method, request, timeout_s=CALL_S)
 
-    async def _with_retries(self, ask: Callable[[], Awaitable[T]]) -> T:
+    async def _with_retries[T](self, ask: Callable[[], Awaitable[T]]) -> T:
         end = self._clock.now() + RETRY_S
         while True:
             try:

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from http import HTTPStatus
 from importlib import resources
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 import trio
@@ -46,7 +46,6 @@ _SECURITY = (
     (b"cache-control", b"no-cache"),
 )
 
-T = TypeVar("T")
 Scope = Mapping[str, Any]
 Receive = Callable[[], Awaitable[Mapping[str, Any]]]
 Send = Callable[[Mapping[str, Any]], Awaitable[None]]
@@ -199,7 +198,7 @@ def _encoded_error(message: str, hint: str = "") -> bytes:
     return msgspec.json.encode(ConsoleAnswer(results=[], error=ConsoleError(message=message, hint=hint or None)))
 
 
-async def _read_request(receive: Receive, answer: _Answer, kind: type[T]) -> T | None:
+async def _read_request[T](receive: Receive, answer: _Answer, kind: type[T]) -> T | None:
     """Return the request in a body.  If it cannot be read, answer that, and return None."""
     body = await _read_body(receive)
     if body is None:

@@ -164,7 +164,7 @@ class HttpConnections:
             if opened is not None:
                 application = wrap_app(partial(self._application, opened.identity), 0, "asgi")
                 await TCPServer(application, self._config, WorkerContext(None), ConnectionState({}), cast(Any, opened))
-        except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
+        except trio.BrokenResourceError, trio.ClosedResourceError, OSError:
             pass  # the client does not trust this node, or has left
         except Exception:  # the root of a task
             log.exception("a connection of the HTTP port has failed")

@@ -5,7 +5,7 @@ HTTP thread   run ─▶ worker thread ─ waits ─▶ answer
 event loop                └─▶ ConsoleText.run ──┘
 """
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
     from dsdb.node.parts import NodeParts
 
-T = TypeVar("T")
 
 TEXTS_MAX = 16
 """Texts that run at a time.  Each has a worker thread.  Others wait for their turn."""
@@ -67,11 +66,11 @@ class NodeStatements:
 
         return await self._in_node(make)
 
-    async def _in_node(self, work: "Callable[[], Awaitable[T]]") -> "T | ConsoleAnswer":
+    async def _in_node[T](self, work: "Callable[[], Awaitable[T]]") -> "T | ConsoleAnswer":
         def wait() -> "T | ConsoleAnswer":
             try:
                 return trio.from_thread.run(work, trio_token=self._token)
-            except (trio.RunFinishedError, trio.Cancelled):
+            except trio.RunFinishedError, trio.Cancelled:
                 return ConsoleAnswer(results=[], error=ConsoleError(message="the node has stopped", sqlstate="57P01"))
 
         return await trio.to_thread.run_sync(wait, abandon_on_cancel=True, limiter=self._limiter)

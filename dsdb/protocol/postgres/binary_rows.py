@@ -112,7 +112,7 @@ class BinaryRowReader:
         schema = arrow_schema(self._columns)
         try:
             arrays = read_columns(data, rows, self._decode_columns, schema.types)
-        except (SqlError, ValueRangeError):
+        except SqlError, ValueRangeError:
             return None, at
         self._row += len(rows)
         return pa.RecordBatch.from_arrays(arrays, schema=schema) if len(rows) else None, end

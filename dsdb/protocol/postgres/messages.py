@@ -289,7 +289,7 @@ def decode_request(data: bytes, forms: dict[bytes, RunForm]) -> Query | Run | No
                 if read() == form.tail:
                     return Run(form, values)
         return _first_run(data, forms, key)
-    except (IndexError, struct.error, UnicodeDecodeError, ProtocolError):
+    except IndexError, struct.error, UnicodeDecodeError, ProtocolError:
         return None
 
 
@@ -373,7 +373,7 @@ def _bind(data: bytes) -> Bind:
     try:
         at = data.index(0, data.index(0) + 1)
         at += 5 + 2 * _COUNT.unpack_from(data, at + 1)[0]
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         raise ProtocolError("a message ends in the middle of a field") from None
     read, values = BytesIO(data).read, []
     portal, statement, formats, places = (_cached_bind_head if at <= CACHED_BYTES_MAX else _bind_head)(read(at))

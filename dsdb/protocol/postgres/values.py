@@ -162,7 +162,7 @@ def binary_decoder(type_: SqlType) -> Callable[[bytes], Datum]:
     def decode(data: bytes) -> Datum:
         try:
             return read(data)
-        except (struct.error, ValueError, IndexError):
+        except struct.error, ValueError, IndexError:
             raise InvalidBinaryError(f"incorrect binary data format for {type_}") from None
 
     return decode

@@ -110,7 +110,7 @@ class InputReader:
         self.is_begun = True
         return self._batches(len(self._tables) - 1, self.columns)
 
-    async def _batches(self, place: int, columns: Columns) -> AsyncGenerator[pa.RecordBatch, None]:
+    async def _batches(self, place: int, columns: Columns) -> AsyncGenerator[pa.RecordBatch]:
         """Yield the batches of a table.  Raises SqlError."""
         schema = _schema_of(columns)
         rows = 0
@@ -140,7 +140,7 @@ class InputReader:
             await self._allow(taken)
 
 
-async def _joined(batches: AsyncIterator[pa.RecordBatch], width: int) -> AsyncGenerator[pa.RecordBatch, None]:
+async def _joined(batches: AsyncIterator[pa.RecordBatch], width: int) -> AsyncGenerator[pa.RecordBatch]:
     """Join batches that are small for their number of columns."""
     size = BufferSize(min(width * COLUMN_BYTES, JOINED_BYTES_MAX), times=2)
     waiting: list[pa.RecordBatch] = []

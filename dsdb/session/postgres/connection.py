@@ -424,7 +424,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             if not has_failed and state.prepared.get(form.bind.statement) is prepared.described:
                 try:
                     portal = Portal(prepared, decode(message.values, prepared, state.settings, []), form.bind.result_formats)
-                except (SqlError, ClockWordError):
+                except SqlError, ClockWordError:
                     pass
         if portal is not None:
             if form.parse is not None:
@@ -644,7 +644,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         try:
             with spending(Purpose.CLIENT_WRITE):
                 await self._link.stream.wait_send_all_might_not_block()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             raise ClientGoneError from None
         await self._flush_whole()
 

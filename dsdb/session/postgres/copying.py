@@ -135,7 +135,7 @@ async def _query_of(session: Session, command: CopyCommand) -> ParsedStatement:
 
 def _encoded_parts(
     session: Session, copy_format: CopyFormat, result: Result, rows: OpenRows, writer: RowWriter
-) -> AsyncGenerator[Messages, None]:
+) -> AsyncGenerator[Messages]:
     """Encode the rows of COPY TO: by columns if they come as record batches and stay in UTF-8, and otherwise one by one."""
     is_binary = copy_format.is_binary
     is_utf8 = session.state.settings.encoding is None if is_binary else copy_format.encoding == "utf-8"
@@ -147,7 +147,7 @@ def _encoded_parts(
 
 async def _of_batches(
     batches: AsyncIterator[pa.RecordBatch], encode: Callable[[pa.RecordBatch], list[Messages]]
-) -> AsyncGenerator[Messages, None]:
+) -> AsyncGenerator[Messages]:
     async for batch in batches:
         for part in slices_of(batch):
             is_small = part.num_rows <= SMALL_ROWS and part.nbytes < SMALL_BYTES
@@ -155,7 +155,7 @@ async def _of_batches(
                 yield messages
 
 
-async def _of_rows(rows: OpenRows, encode: Callable[[Sequence[bytes | None]], bytes], rows_max: int) -> AsyncGenerator[Messages, None]:
+async def _of_rows(rows: OpenRows, encode: Callable[[Sequence[bytes | None]], bytes], rows_max: int) -> AsyncGenerator[Messages]:
     while part := await rows.next_part(rows_max):
         yield Messages(len(part), b"".join([encode(rows.values(row)) for row in part]))
 

@@ -12,7 +12,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
@@ -58,7 +58,7 @@ class _Progress(msgspec.Struct, eq=False, kw_only=True):
     """Waits so far for which it had to give up its latches."""
 
 
-class Operation(_Progress, Generic[R]):
+class Operation[R](_Progress):
     """Base of all operations.  R: the type of the reply."""
 
     replica: Replica

@@ -28,7 +28,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, NoReturn, Protocol, TypeVar
+from typing import NamedTuple, NoReturn, Protocol
 
 import trio
 
@@ -80,8 +80,6 @@ ROOM_RETRY_S = 30.0
 """Time for which a range is left alone after the disk had no room for one of its batches."""
 LAST_RESERVES = 0.25
 """This part of the disk's reserve remains even after a batch that frees space, because only a later compaction returns it."""
-
-T = TypeVar("T")
 
 
 class RowPagePolicy(enum.IntEnum):

@@ -12,7 +12,7 @@ from contextlib import suppress
 from enum import IntEnum
 from functools import partial
 from itertools import zip_longest
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -42,8 +42,6 @@ from dsdb.store.shared.disk_reads import DiskReads
 with deferrable_imports():
     from dsdb.storage import large_values
 
-T = TypeVar("T")
-
 
 class Need(IntEnum):
     """What a request reads of a key."""
@@ -60,7 +58,7 @@ Lookup: TypeAlias = tuple[bytes, Need | WantedColumns]
 """A key, and what is read of it.  Columns stand for the row with their large values."""
 
 
-async def run_read(disk: DiskReads, request: ReadRequest | ScanRequest, evaluate: Callable[[ReadRequest | ScanRequest], T]) -> T:
+async def run_read[T](disk: DiskReads, request: ReadRequest | ScanRequest, evaluate: Callable[[ReadRequest | ScanRequest], T]) -> T:
     """Evaluate a read until it misses nothing."""
     if isinstance(request, ReadRequest):
         return await disk.run(lambda keys: evaluate(replace(request, keys=tuple(keys))), request.keys, request)

@@ -132,7 +132,7 @@ class ColumnRefresh:
                     await turn(is_long=True)
                     began = context.clock.now()
                 self.spans += 1
-        except (IntentsFoundError, KvError):
+        except IntentsFoundError, KvError:
             # A transaction writes there, or the span is unreadable, which the store notes itself.
             return
 

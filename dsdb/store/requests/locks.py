@@ -142,7 +142,7 @@ class LockedRead(Operation[Reply]):
             for range_id, keys in request.earlier or ():
                 refresh(self.replica_of(range_id), [(point_span(key), request.ts or ts) for key in keys], request.attempt, ts)
             return read_locked(self.replica, request, locked, ts)
-        except (Obstacle, KvError, StorageError):
+        except Obstacle, KvError, StorageError:
             return None
 
     def _lock_further(self, claim: LockClaim, reply: Reply) -> Reply:

@@ -92,7 +92,7 @@ class ReadAheadServer:
         reader = _Reader(self._local, request.attempt, reply.ts, reply.valid_to)
         try:
             ahead = reader.follow(request.lookups, rows)
-        except (CorruptionError, ValueRangeError):
+        except CorruptionError, ValueRangeError:
             return reply  # the gateway meets the same error if it needs the row
         return None if reader.needs_timestamp else replace(reply, ahead=ahead, ts=reader.ts, valid_to=reader.valid_to)
 

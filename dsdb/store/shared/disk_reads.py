@@ -14,7 +14,6 @@ import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from dsdb.env.read_threads import THREADS_MAX, ReadThreads
 from dsdb.scheduler import turn
@@ -23,8 +22,6 @@ from dsdb.storage.engine.port import Family
 
 log = logging.getLogger("dsdb.store")
 
-T = TypeVar("T")
-Item = TypeVar("Item")
 
 WATCH_S = 0.25
 """Time between two looks at the engine's times."""
@@ -110,7 +107,7 @@ class DiskReads:
             self.guard.switch(self.is_slow)
             log.debug("reads that miss the caches now wait in %s", "threads" if self.is_slow else "the event loop")
 
-    def if_cached(self, read: Callable[[], T], request: object = None) -> T | None:
+    def if_cached[T](self, read: Callable[[], T], request: object = None) -> T | None:
         """Return the result of a read; None if it needs the disk.  request: is then not evaluated again before `run` has loaded for it."""
         if id(request) in self._missed:
             return None
@@ -123,11 +120,11 @@ class DiskReads:
                     del self._missed[next(iter(self._missed))]
             return None
 
-    async def call(self, read: Callable[[], T]) -> T:
+    async def call[T](self, read: Callable[[], T]) -> T:
         """Return the result of a read, also on a fast disk."""
         return (await self.gather([read]))[0] if self.is_slow else read()
 
-    async def run(self, read: Callable[[Sequence[Item]], T], items: Sequence[Item], request: object = None) -> T:
+    async def run[Item, T](self, read: Callable[[Sequence[Item]], T], items: Sequence[Item], request: object = None) -> T:
         """Return the result of a read of some keys or spans.  request: as for `if_cached`.
 
         A read stops at its first miss.  To find the other misses, it is also called with pieces of the items, whose errors count too.
@@ -150,7 +147,7 @@ class DiskReads:
                 await self.load(places, loaded)
         return read(items)
 
-    async def gather(self, reads: Sequence[Callable[[], T]], loaded: set[Place] | None = None) -> list[T]:
+    async def gather[T](self, reads: Sequence[Callable[[], T]], loaded: set[Place] | None = None) -> list[T]:
         """Return the results of independent reads, whose misses are loaded together."""
         results: dict[int, T] = {}
         loaded, left = set() if loaded is None else loaded, dict(enumerate(reads))
@@ -186,6 +183,6 @@ def _load_together(threads: ReadThreads, guard: MissGuard, places: list[Place]) 
     threads.run_blocking(_loads(guard, places, THREADS_MAX))
 
 
-def _try_piece(read: Callable[[Sequence[Item]], object], piece: Sequence[Item]) -> None:
+def _try_piece[Item](read: Callable[[Sequence[Item]], object], piece: Sequence[Item]) -> None:
     """Read, and drop the result, which may be large."""
     read(piece)

@@ -245,7 +245,7 @@ class SnapshotReceiver:
         batch.note_freed(META, prefix, prefix_end(prefix), 4 * self._context.config.snapshot_part_bytes)
         try:
             self._context.engine.write(batch)
-        except (WriteStallError, DiskFullError):
+        except WriteStallError, DiskFullError:
             # The next Raft snapshot overwrites the rest, or the next start deletes it.
             log.warning("range %d: the staged chunks of a Raft snapshot could not be deleted", range_id)
 
@@ -388,7 +388,7 @@ class SnapshotReceiver:
                 if replica.is_destroyed or self._try_ingest(files):
                     return
                 await self._loop.run_blocking(self._flush)
-            except (WriteStallError, DiskFullError):
+            except WriteStallError, DiskFullError:
                 await trio.sleep(self._context.config.disk_full_probe_s)
 
     def _try_ingest(self, files: list[StagedFile]) -> bool:

@@ -267,7 +267,7 @@ class SnapshotSender:
                 self.parts_repeated += 1
                 await trio.sleep(self._context.config.snapshot_retry_s)
 
-    async def _throttled(self, header: SnapshotHeader, chunks: list[bytes]) -> AsyncGenerator[bytes, None]:
+    async def _throttled(self, header: SnapshotHeader, chunks: list[bytes]) -> AsyncGenerator[bytes]:
         turns = _Turns(self._context.clock, self._slots, is_urgent=True)  # long work rests between the parts
         for chunk in chunks:
             await turns.take()

@@ -21,7 +21,6 @@ Invariants:
 """
 
 import enum
-from typing import TypeVar
 
 import msgspec
 
@@ -44,7 +43,6 @@ INITIAL_INDEX = 10
 INITIAL_TERM = 5
 """The log of a new range starts here and not at 0, so that a replica without data gets a Raft snapshot instead of log entries."""
 
-T = TypeVar("T")
 
 _REPLICA = b"\x02"
 _TOMBSTONE = b"\x03"
@@ -149,7 +147,7 @@ def decode_descriptor(stored: bytes) -> RangeDescriptor:
     return _decode(_descriptor_decoder, stored, "descriptor")
 
 
-def _decode(decoder: "msgspec.msgpack.Decoder[T]", stored: bytes, what: str) -> T:
+def _decode[T](decoder: "msgspec.msgpack.Decoder[T]", stored: bytes, what: str) -> T:
     try:
         return decoder.decode(stored)
     except msgspec.DecodeError as error:

@@ -15,7 +15,7 @@ Not here: the operations (`requests/`); pushes (`conflicts`); the waits for row 
 
 import math
 from types import CoroutineType
-from typing import Any, TypeVar, get_args
+from typing import Any, get_args
 
 import trio
 
@@ -43,8 +43,6 @@ from dsdb.store.state.commands import Command
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.store.transactions.conflicts import IntentClearer
 from dsdb.store.transactions.lock_waits import LockWaits
-
-R = TypeVar("R")
 
 _COMMANDS = frozenset(get_args(Command))
 
@@ -74,12 +72,12 @@ class Driver:
             if operation.latches:
                 operation.release_latches()
 
-    async def run(self, operation: Operation[R]) -> R:
+    async def run[R](self, operation: Operation[R]) -> R:
         """Return the reply of an operation.  Raises KvError.  *Cancellation* does not undo a command that was proposed."""
         answer = await self.propose(operation)
         return await answer.wait() if isinstance(answer, Pending) else answer
 
-    async def propose(self, operation: Operation[R]) -> R | Pending[R]:
+    async def propose[R](self, operation: Operation[R]) -> R | Pending[R]:
         """Do as `run`, but do not wait until the command is applied."""
         operation.has_task = True
         try:
@@ -101,7 +99,7 @@ class Driver:
             operation.release_latches()
             operation.withdraw_claim()
 
-    async def _wait(self, operation: Operation[R], obstacle: Obstacle) -> None:
+    async def _wait[R](self, operation: Operation[R], obstacle: Obstacle) -> None:
         """Wait until an obstacle may be gone.  Raises KvError."""
         match obstacle:
             case NoTimestamp():
@@ -121,7 +119,7 @@ class Driver:
                 operation.conflicts += 1
                 await self._wait_unlatched(operation, obstacle)
 
-    async def _wait_unlatched(self, operation: Operation[R], obstacle: Obstacle) -> None:
+    async def _wait_unlatched[R](self, operation: Operation[R], obstacle: Obstacle) -> None:
         replica, context = operation.replica, self._context
         match obstacle:
             case Blocked():
@@ -146,7 +144,7 @@ class Driver:
             case _:
                 raise AssertionError(f"no wait for {obstacle!r}")
 
-    async def _clear(self, operation: Operation[R], met: IntentConflict) -> None:
+    async def _clear[R](self, operation: Operation[R], met: IntentConflict) -> None:
         """Get foreign intents out of an operation's way, or some of them."""
         until = operation.intents_until = operation.intents_until or self.clearer.deadline()
         # Pushed intents are passable only up to this timestamp.  Those that a write has met become versions, perhaps above it.

@@ -18,7 +18,6 @@ from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Generic, TypeVar
 
 import msgspec
 import trio
@@ -78,8 +77,6 @@ WANTED_MAX = 256
 """Attempts that are remembered as wanted.  A request to hurry may arrive before the commit has ended."""
 CREDIT_MAX, HURRY_COST = 32, 4
 """Each commit earns one credit, and each request to hurry costs several.  Clean-ups wait only while there is credit."""
-
-Job = TypeVar("Job")
 
 
 class CleanupJob(msgspec.Struct, frozen=True):
@@ -403,7 +400,7 @@ async def resolve_spans(
         rest.sort()
 
 
-class CleanupBatches(Generic[Job]):
+class CleanupBatches[Job]:
     """The clean-ups that wait at one gateway.
 
         commits      a    b  c  d    e  f

@@ -10,7 +10,6 @@ Not here: the tries of one route (`committer`); the order of these steps (`dsdb.
 """
 
 from collections.abc import Awaitable, Collection
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -25,8 +24,6 @@ from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.state import TxnState
 
-T = TypeVar("T")
-
 SPACED_WRITES_MAX = SPACING // 2 - 8
 """Writes whose positions fit below any timestamp.  An update may be sent as two changes, and Begin and Truncate have positions too."""
 ROOM_PER_WRITE = 6
@@ -40,7 +37,7 @@ RECENT_BYTES_MAX = 8 * 1024
 # ---- Before the commit ----
 
 
-async def before_commit(txn: TxnState, step: Awaitable[T]) -> T:
+async def before_commit[T](txn: TxnState, step: Awaitable[T]) -> T:
     """Take a step after whose failure nothing is committed, and others need not wait any longer."""
     try:
         return await step

@@ -18,7 +18,7 @@ Sans-I/O.  Not here: the `validation`; a key that an INSERT has not read, whose 
 """
 
 from collections.abc import Collection, Container, Iterable, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -36,8 +36,6 @@ KEYS_MAX = 200_000
 """Single keys with lows of their own, of some 150 bytes each.  Joined, they would all get the oldest."""
 FILTERED_MAX = 16
 """Filtered reads of one transaction.  Further ones count as plain reads."""
-
-K = TypeVar("K", bytes, Span)
 
 
 class Since(msgspec.Struct, frozen=True, gc=False):
@@ -152,7 +150,7 @@ class ReadSet(msgspec.Struct, eq=False):
         if reads.present:
             self._add(self.present, reads.present, since)
 
-    def _add(self, table: dict[K, Since], items: Iterable[K], since: Since) -> None:
+    def _add[K: (bytes, Span)](self, table: dict[K, Since], items: Iterable[K], since: Since) -> None:
         for item in items:
             known = table.setdefault(item, since)
             if known is not since and (known.low > since.low or known.sequence > since.sequence):

@@ -259,7 +259,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
         writes, self.buffer, is_right = self.buffer, WriteBuffer(), False
         try:
             is_right = await self._are_right(self._unchecked)
-        except (RowLockedError, TransactionRetryError):
+        except RowLockedError, TransactionRetryError:
             pass
         finally:
             self.buffer = writes

@@ -246,7 +246,7 @@ class StatementBinder:
         if column is not None:
             try:
                 return self.bind_assignment(node, scope, column, use.value)
-            except (NumericOutOfRangeError, StringTruncationError, BitLengthError):
+            except NumericOutOfRangeError, StringTruncationError, BitLengthError:
                 if use is not Use.DEFAULT:
                     raise
             return self._overflowing_default(node, scope, column.type.evaluated)

@@ -79,7 +79,7 @@ def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
     """Tell whether a query finds all its names in its own tables.  Raises its other errors."""
     try:
         _bind(query, binder, Environment())
-    except (UndefinedColumnError, UndefinedTableError):
+    except UndefinedColumnError, UndefinedTableError:
         return False
     return True
 

@@ -11,6 +11,7 @@ Invariants:
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -36,7 +37,6 @@ from dsdb.sql.errors import (
 from dsdb.sql.ir.relational import Item, Join, Output, Query, Select, TableInput
 from dsdb.sql.ir.rewriting import with_names
 from dsdb.sql.ir.scalars import Scalar, column
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.resources.planning_work import expect_tokens
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import Origin, origins_of

@@ -159,7 +159,7 @@ def _check_behavior(node: exp.Expr, clause: str, allowed: Sequence[str]) -> None
 def _converted_default(value: Scalar, type_: SqlType, position: int | None) -> Scalar:
     try:
         return coerce(value, type_, CastContext.ASSIGNMENT) if type_.is_text or type_.is_bits else cast_to(value, type_)
-    except (CannotCoerceError, DatatypeMismatchError):
+    except CannotCoerceError, DatatypeMismatchError:
         message = f"cannot cast behavior expression of type {value.type.general_name} to {type_.general_name}"
         raise CannotCoerceError(message, position=position) from None
 

@@ -90,7 +90,7 @@ def bind_variable(node: exp.Column, binder: Binder) -> Scalar | None:
     if conflict != "use_variable":
         try:
             binder.scope.resolve(parts, position_of(node))
-        except (UndefinedColumnError, UndefinedTableError):
+        except UndefinedColumnError, UndefinedTableError:
             pass
         else:
             if conflict == "use_column":

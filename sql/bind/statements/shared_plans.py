@@ -57,7 +57,7 @@ P = TypeVar("P", bound=SharedPlan)
 Planner: TypeAlias = Callable[[ParsedStatement], P]
 
 
-def shared_plan(literals: Literals, find: Callable[[object], P | None]) -> P | None:
+def shared_plan[P: SharedPlan](literals: Literals, find: Callable[[object], P | None]) -> P | None:
     """Return the plan of a form with the values of some literals; None if there is none that fits.  find: returns the plan of a key."""
     needs = literals.form.needs
     try:
@@ -68,7 +68,7 @@ def shared_plan(literals: Literals, find: Callable[[object], P | None]) -> P | N
         return None
 
 
-def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Planner[P]) -> tuple[object, P]:
+def make_shared_plan[P: SharedPlan](statement: ParsedStatement, literals: Literals, plan: Planner[P]) -> tuple[object, P]:
     """Plan a statement that has literals.  Return the plan after its key, which is None if it only serves the exact text.
 
     Raises SqlErrors about the statement.
@@ -84,7 +84,7 @@ def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Plann
     return None, made
 
 
-def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planner[P]) -> tuple[object, P]:
+def _bind_in_passes[P: SharedPlan](statement: ParsedStatement, literals: Literals, plan: Planner[P]) -> tuple[object, P]:
     form = literals.form
     statement = msgspec.structs.replace(statement, tree=parse_general(literals.source)[literals.index].tree)
     # The first pass over a new form has the values, to find the literals that are no expressions.
@@ -110,7 +110,9 @@ def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planne
     raise StatementTooComplexError("each pass of the binder needs more literals")
 
 
-def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralParameters, plan: Planner[P], *, hides_values: bool) -> P:
+def _bind_once[P: SharedPlan](
+    statement: ParsedStatement, needs: bytes, parameters: LiteralParameters, plan: Planner[P], *, hides_values: bool
+) -> P:
     literals = statement.literals
     assert literals is not None, statement
     assert isinstance(statement.tree, exp.Expr), "only queries and writes have forms"

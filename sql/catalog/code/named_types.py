@@ -1,14 +1,12 @@
 """Finds and replaces the types in any descriptor.  Descriptors have copies of the types that users have named."""
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import DomainName, RangeName, RowFields, SqlType, array_of, row_of
-
-T = TypeVar("T")
 
 
 def named_type(type_: SqlType) -> DomainName | EnumLabels | RangeName | RowFields | None:
@@ -62,7 +60,7 @@ def type_ids_of(value: object) -> Iterator[int]:
     return map(id_of_type, named_types_of(value))
 
 
-def with_each_type(value: T, changed: Callable[[SqlType], SqlType]) -> T:
+def with_each_type[T](value: T, changed: Callable[[SqlType], SqlType]) -> T:
     """Return a descriptor, or a part of one, with each outermost type replaced.  If all stay equal, return the same object."""
     new: Any = value
     if isinstance(value, SqlType):

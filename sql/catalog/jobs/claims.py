@@ -18,7 +18,7 @@ Not here: when a job is adopted (`dsdb.jobs.runner`), and the sessions and sinks
 import logging
 import math
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Generic, NoReturn, Protocol, TypeAlias, TypeVar
+from typing import Any, NoReturn, Protocol, TypeAlias
 
 import msgspec
 import trio
@@ -89,10 +89,7 @@ class JobRow(Protocol):
         """Timestamp of the last heartbeat."""
 
 
-R = TypeVar("R", bound=JobRow)
-
-
-class Claim(Generic[R]):
+class Claim[R: JobRow]:
     """A node's claim on one job.  row: as it was last read or written.  Methods that read or write it raise PortError and SqlError."""
 
     def __init__(self, row: R, node_id: int, begin: Callable[..., Transaction]) -> None:

@@ -10,7 +10,6 @@ Invariants:
 
 import enum
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -28,8 +27,6 @@ LAG_MAX_S = 30.0
 """A stream that is further behind allows no switch."""
 RUN_AGAIN = "Run dsdb migrate without options."
 _NAMES_MAX = 10
-
-T = TypeVar("T")
 
 
 class Topic(enum.StrEnum):
@@ -193,7 +190,7 @@ def _unpublished(catalog: Catalog, database: DatabaseDescriptor, course: Migrati
     return sorted(name for name in names if name not in course.left_out)
 
 
-def _setting(database: DatabaseDescriptor, name: str, type_: type[T]) -> T | None:
+def _setting[T](database: DatabaseDescriptor, name: str, type_: type[T]) -> T | None:
     """Decode a setting.  The owner of a database can set it to anything."""
     try:
         return msgspec.json.decode(dict(database.settings).get(name, ""), type=type_)

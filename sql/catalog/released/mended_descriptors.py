@@ -10,19 +10,18 @@ Invariants:
 """
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 
-T = TypeVar("T")
 _NUL_SIGN = "\u2400"
 _replace = msgspec.structs.replace
 
 
-def decode_without_nul(decode: Callable[[bytes], T], stored: bytes) -> T:
+def decode_without_nul[T](decode: Callable[[bytes], T], stored: bytes) -> T:
     """Decode MessagePack, with another sign for each NUL in its strings.  Raises msgspec.DecodeError."""
     found = decode(stored)
     if b"\\u0000" not in msgspec.json.encode(found):

@@ -17,7 +17,7 @@ Not here: writing, reading and showing these texts (`dsdb.sql.bind.stored`).
 import enum
 import re
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias, TypeVar, cast
+from typing import NamedTuple, TypeAlias, cast
 
 import msgspec
 
@@ -45,7 +45,6 @@ _ID = deferrable_pattern(
 _LABELS = deferrable_pattern(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<type>\d+)")|'(?:[^']|'')*'|"(?:[^"]|"")*\"""")
 """The number of a label or an array of them, or else a literal or quoted name."""
 _replace = msgspec.structs.replace
-_HolderT = TypeVar("_HolderT", bound=TableDescriptor | Member)
 
 Holder: TypeAlias = (
     ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TriggerDescriptor | RuleDescriptor | TableDescriptor
@@ -152,7 +151,7 @@ def type_ids_in(text: str) -> set[int]:
     return {int(match["type"]) for match in _ID.finditer(text) if match["type"] and not match["routine"]} if "pg_" in text else set()
 
 
-def with_new_ids(table: _HolderT, new_id: Callable[[int], int]) -> _HolderT:
+def with_new_ids[HolderT: TableDescriptor | Member](table: HolderT, new_id: Callable[[int], int]) -> HolderT:
     """Return a table or member whose texts have other ids of types, relations and schemas.  Ids in other fields stay."""
 
     def replaced(match: re.Match[str]) -> str:
@@ -165,7 +164,7 @@ def with_new_ids(table: _HolderT, new_id: Callable[[int], int]) -> _HolderT:
     return _with_each_text(table, lambda text: _ID.sub(replaced, text))
 
 
-def with_new_labels(table: _HolderT, new_number: Callable[[int, int], int]) -> _HolderT:
+def with_new_labels[HolderT: TableDescriptor | Member](table: HolderT, new_number: Callable[[int, int], int]) -> HolderT:
     """Return a table or member whose texts have other numbers of labels.  new_number: takes the id of a type, and a label's number."""
 
     def replaced(match: re.Match[str]) -> str:
@@ -177,9 +176,9 @@ def with_new_labels(table: _HolderT, new_number: Callable[[int, int], int]) -> _
     return _with_each_text(table, lambda text: _LABELS.sub(replaced, text))
 
 
-def _with_each_text(held: _HolderT, changed: Callable[[str], str]) -> _HolderT:
+def _with_each_text[HolderT: TableDescriptor | Member](held: HolderT, changed: Callable[[str], str]) -> HolderT:
     new = held.with_texts(changed) if isinstance(held, Member) else with_texts(held, lambda stored: changed(stored.text))
-    return cast(_HolderT, new)
+    return cast(HolderT, new)
 
 
 def _id_of(match: re.Match[str]) -> int | None:

@@ -12,7 +12,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import Any, ClassVar, Generic, NamedTuple, Protocol, Self, TypeAlias, TypeVar
+from typing import Any, ClassVar, NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
 import msgspec
 
@@ -268,13 +268,12 @@ class DependencyGraph(Protocol):
 
 GraphOf: TypeAlias = Callable[[Place], DependencyGraph]
 """`dsdb.sql.ddl.planning` passes this to the statements that must look at objects of other kinds."""
-_DescT = TypeVar("_DescT", bound=Owned)
 
 
-class DescribedObject(CatalogObject, Generic[_DescT]):
+class DescribedObject[DescT: Owned](CatalogObject):
     """An object with a descriptor of its own, which is `desc`."""
 
-    def __init__(self, place: Place, desc: _DescT) -> None:
+    def __init__(self, place: Place, desc: DescT) -> None:
         self.place, self.desc, self.stored_in = place, desc, key_of(desc)
         self.object_id, self.name, self.owner_id, self.grants = self.stored_in[1], desc.name, desc.owner_id, desc.grants
         self.comment = desc.comment

@@ -12,7 +12,7 @@ Not here: which of the two it is (`ways`), and changes of one table that take se
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import NoReturn, TypeAlias, TypeVar
+from typing import NoReturn, TypeAlias
 
 import msgspec
 import trio
@@ -34,7 +34,6 @@ from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.timeline import Blocker, waiting_for_lock
 
-T = TypeVar("T")
 Edit: TypeAlias = Callable[[Execution, CatalogEditor], Awaitable[tuple[Notice, ...]]]
 """Changes the catalogue, and returns notices."""
 WAIT_S = 60.0
@@ -89,7 +88,7 @@ class Obstacle(msgspec.Struct, frozen=True):
     locks: Sequence[Lock] = ()
 
 
-async def run_edit(edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor, execution: Execution) -> T:
+async def run_edit[T](edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor, execution: Execution) -> T:
     """Make a statement's edit, and check that the statement runs in a way that can publish it.  Raises as `check_way` does."""
     result = await edit(editor)
     if way_of(execution) is not Way.DRAFT:
@@ -97,7 +96,9 @@ async def run_edit(edit: Callable[[CatalogEditor], Awaitable[T]], editor: Catalo
     return result
 
 
-async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T | Obstacle]], execution: Execution, committed: Callable[[], None]) -> T:
+async def commit_change[T](
+    edit: Callable[[CatalogEditor], Awaitable[T | Obstacle]], execution: Execution, committed: Callable[[], None]
+) -> T:
     """Outside a transaction block: check the rights for an edit, lock what it changes, and publish it.
 
     Raises as `run_edit` and `CatalogLeases.change` do, and the errors of a wait for a lock.
@@ -164,7 +165,7 @@ class _Watched(Catalog):
         return found
 
 
-async def edit_idle(edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor) -> T | Obstacle:
+async def edit_idle[T](edit: Callable[[CatalogEditor], Awaitable[T]], editor: CatalogEditor) -> T | Obstacle:
     """Call a function that edits tables.  Return an Obstacle if it has looked at one with an unfinished change."""
     catalog = editor.catalog
     seen = editor.catalog = _Watched(catalog)

@@ -229,7 +229,7 @@ def is_built_in(name: ObjectName, names: Names, *, is_all: bool) -> bool:
         return False
     try:
         built_in_type(name.parts[-1])
-    except (SqlError, ValueError):
+    except SqlError, ValueError:
         return False
     return True
 

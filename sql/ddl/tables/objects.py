@@ -8,7 +8,7 @@ Not here: `policies` and `triggers`; the statements that drop one part online (`
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, ClassVar, Generic, Self, TypeVar
+from typing import Any, ClassVar, Self, TypeVar
 
 import msgspec
 
@@ -54,7 +54,6 @@ from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlE
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.text.names import quoted_name
 
-_PartT = TypeVar("_PartT")
 _NamedT = TypeVar("_NamedT", bound=PolicyDescriptor | RuleDescriptor | TriggerDescriptor)
 _replace = msgspec.structs.replace
 
@@ -141,13 +140,13 @@ def relation_object(place: Place, desc: TableDescriptor | SequenceDescriptor) ->
     return Table(place, desc) if isinstance(desc, TableDescriptor) else SequenceObject(place, desc)
 
 
-class TablePart(CatalogObject, Generic[_PartT]):
+class TablePart[PartT](CatalogObject):
     """An object that is stored, as `desc`, in the descriptor of its table or view."""
 
     FIELD: ClassVar[str]
     """The field of the table's descriptor that lists the kind."""
 
-    def __init__(self, place: Place, table: TableDescriptor, desc: _PartT) -> None:
+    def __init__(self, place: Place, table: TableDescriptor, desc: PartT) -> None:
         self.place, self.table, self.desc, self.stored_in = place, table, desc, ("table", table.table_id)
         self.name, self.comment = getattr(desc, "name", ""), getattr(desc, "comment", None)
 
@@ -157,9 +156,9 @@ class TablePart(CatalogObject, Generic[_PartT]):
         return [cls(place, table, desc) for table in tables_of(place) for desc in cls.parts_of(table)]
 
     @classmethod
-    def parts_of(cls, table: TableDescriptor) -> Iterable[_PartT]:
+    def parts_of(cls, table: TableDescriptor) -> Iterable[PartT]:
         """Return those of a table."""
-        found: Iterable[_PartT] = getattr(table, cls.FIELD)
+        found: Iterable[PartT] = getattr(table, cls.FIELD)
         return found
 
     @property

@@ -71,7 +71,7 @@ class Splits:
             self._kinds = self._kinds or list(map(frozenset, connection.execute(_KINDS_OF_FUNCTIONS).fetchall()[0]))
         try:
             found = _Splitter(connection, columns, functions, *self._kinds).split(sql)
-        except (RecursionError, duckdb.ProgrammingError):  # too deep for Python, or for DuckDB's printer
+        except RecursionError, duckdb.ProgrammingError:  # too deep for Python, or for DuckDB's printer
             found = None
         if len(self._known) >= SPLITS_MAX:
             self._known.clear()

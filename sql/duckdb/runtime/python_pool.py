@@ -172,7 +172,7 @@ def read_message(data: bytearray) -> ToNode:
     """Decode a worker's message.  Raises WorkerLostError."""
     try:
         message: ToNode = decode_to_node(data)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         raise WorkerLostError("has sent an invalid message") from None
     return message
 

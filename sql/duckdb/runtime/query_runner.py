@@ -24,7 +24,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import msgspec
 import outcome
@@ -51,7 +51,6 @@ with deferrable_imports():
     from dsdb.sql.duckdb.runtime.scaled_columns import ScaledColumns
     from dsdb.sql.duckdb.runtime.submission import Submission, choose_submit
 
-T = TypeVar("T")
 
 INTERRUPT_INTERVAL_SECONDS = 0.005
 """An interrupt before the query has begun has no effect, so it is repeated at this interval."""
@@ -299,7 +298,7 @@ class DuckdbRunner:
         with with_functions(connection, split.sql, functions, workers) as text:
             return database.select(connection, text, tables, self.spool())
 
-    async def _on_thread(
+    async def _on_thread[T](
         self, connection: "duckdb.DuckDBPyConnection | None", work: Callable[[], T], stop: Callable[[], None] | None = None
     ) -> T:
         """Call `work` in a worker thread.

@@ -18,7 +18,7 @@ Not here: the columns for which numbers suffice (`dsdb.sql.plan.runs.passed_colu
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import cmp_to_key, partial
 from itertools import groupby, pairwise
-from typing import TypeAlias, TypeVar, cast
+from typing import TypeAlias, cast
 
 import numpy as np
 import numpy.typing as npt
@@ -37,7 +37,6 @@ from dsdb.sql.resources.worker_thread import evaluate_in_thread, run_in_thread_i
 from dsdb.storage import batch_sizes
 from dsdb.storage.datum import Datum
 
-T = TypeVar("T")
 Numbers: TypeAlias = npt.NDArray[np.int64]
 
 ROW_BITS, SIZE_BITS, SIZE_UNIT_BYTES = 24, 16, 256
@@ -244,7 +243,7 @@ class NumberedValues:
             return part.table()
 
 
-async def _planned(plan: SelectPlan, key: str, make: Callable[[list[str]], T], names: list[str]) -> T:
+async def _planned[T](plan: SelectPlan, key: str, make: Callable[[list[str]], T], names: list[str]) -> T:
     """Return a result of planning for some columns.  The plan keeps the last one, and so the texts that were printed of it."""
     kept = plan.memos.get(key)
     # Changed copies of a plan may share its memos.

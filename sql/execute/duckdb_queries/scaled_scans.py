@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 import msgspec
 import pyarrow as pa
@@ -18,8 +18,6 @@ from dsdb.sql.ports.stage_graph import ScaledForm, Stage
 from dsdb.sql.resources.memory_budget import tied
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
-
-T = TypeVar("T")
 
 SCALED_ROWS_MIN = 20_000
 """Smaller tables gain nothing."""
@@ -54,7 +52,7 @@ async def with_scaled_scans(
     return msgspec.structs.replace(strategy, printed=printed), tables
 
 
-async def _planned(strategy: RunLocally, name: str, make: Callable[[], T], forms: object = None) -> T:
+async def _planned[T](strategy: RunLocally, name: str, make: Callable[[], T], forms: object = None) -> T:
     """Return a result of planning.  A query without parameters keeps the last one of each name, with the texts that were printed of it."""
     plan, key = strategy.printed, f"scaled {name}"
     kept = plan.memos.get(key)

@@ -17,7 +17,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import accumulate, chain
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -32,7 +32,6 @@ CALLS_MAX = 512
 """The same for runs that only call functions."""
 
 
-T = TypeVar("T")
 Answer: TypeAlias = Callable[[Any, Run], Awaitable[Sequence[Any]]]
 """Returns a result for each of some keys, spans or rows of arguments."""
 
@@ -96,7 +95,7 @@ class Lockstep:
         """Return the results for some items; without a function, only let the other coroutines run."""
         return (yield _Request(self, answer, items))
 
-    async def drive(self, coroutines: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
+    async def drive[T](self, coroutines: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
         """Run coroutines to their ends, and return their results.  In each round they take their turns in their order."""
         results: list[Any] = [None] * len(coroutines)
         answers: list[tuple[int, Any]] = list(enumerate(results))
@@ -149,7 +148,7 @@ async def fill_once(cache: dict[object, Any], key: object, run: Run, compute: Ca
             cache.pop(pending, None)
 
 
-async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Coroutine[Any, Any, T]]) -> list[T]:
+async def for_each[T](rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Coroutine[Any, Any, T]]) -> list[T]:
     """Do some work without effects for each of a few rows, and return the results in their order."""
     if len(rows) == 1:
         return [await work(rows[0], run)]

@@ -1,15 +1,13 @@
 """The port through which operators call a routine for many rows at once (implemented by `dsdb.sql.routines.batches`)."""
 
 from collections.abc import Awaitable, Callable, Sequence, Set
-from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.execute.operators.call_values import CallValues, Places
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
-
-T = TypeVar("T")
 
 Returned: TypeAlias = Sequence[tuple[Places, Sequence[CallValues]]]
 """For each RETURN, the calls that have reached it, and their results as one column."""
@@ -45,7 +43,7 @@ class CallBatch(Protocol):
         """
 
 
-async def try_batch(
+async def try_batch[T](
     execution: Execution, names: Sequence[str], work: Callable[[Any], Awaitable[T]], allowed: Allowed = ANY_EFFECTS
 ) -> T | None:
     """Do some work that makes calls through a `CallBatch`, and then make their effects.  names: of the routines.

@@ -236,7 +236,7 @@ async def _by_rows_instead(error: SqlError, query: DuckdbQuery, run: Run, compil
     clear_frames(error)
     try:
         found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful or is_long else RECHECK_COST), query.results)
-    except (FeatureNotSupportedError, OutOfMemoryError, OverBudgetError):
+    except FeatureNotSupportedError, OutOfMemoryError, OverBudgetError:
         raise error from None
     return _as_result(found, query.results)
 

@@ -158,7 +158,7 @@ class _Gathered(Collected, eq=False, kw_only=True):
         return self.part
 
 
-async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGenerator[list[Row], None]:
+async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGenerator[list[Row]]:
     """Yield the rows of a table in parts, and free each batch after use."""
     batches = found.to_batches()[::-1]
     del found

@@ -39,7 +39,7 @@ async def lock_matching(
     try:
         try:
             locked = await execution.lock(keys, first_wait, strength, wanted)
-        except (RowLockedError, ConcurrentUpdateError):
+        except RowLockedError, ConcurrentUpdateError:
             await txn.unlock(keys, mark)
             return await _wait_for_matching(execution, keys, wanted, match, strength, wait)
         matching = present(keys, map(_value_of, locked))

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from itertools import chain
 from operator import itemgetter
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 import outcome
 
@@ -25,8 +25,6 @@ from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Pr
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row
-
-T = TypeVar("T")
 
 STACKED_QUERIES_MAX = 3
 """If a WITH has more queries, they run on a `_Trampoline`, because each may read the one before it."""
@@ -268,11 +266,11 @@ class _Call(NamedTuple):
 class _Trampoline:
     """Drives a coroutine, and those that it calls through this object in the same task, without nesting them on Python's stack."""
 
-    def call(self, coroutine: Coroutine[Any, Any, T]) -> Awaitable[T]:
+    def call[T](self, coroutine: Coroutine[Any, Any, T]) -> Awaitable[T]:
         """Run a coroutine at the depth of `drive`.  Drivers between the two, such as a `Lockstep`, do not see its requests."""
         return _unwrapped(suspend(_Call(self, coroutine)))
 
-    async def drive(self, first: Coroutine[Any, Any, T]) -> T:
+    async def drive[T](self, first: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end."""
         stack: list[Coroutine[Any, Any, Any]] = [outcome.acapture(_itself, first)]
         answer: outcome.Outcome[Any] = outcome.Value(None)
@@ -291,7 +289,7 @@ class _Trampoline:
         return cast(T, answer.unwrap().unwrap())
 
 
-def _itself(coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+def _itself[T](coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
     return coroutine
 
 

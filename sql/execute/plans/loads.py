@@ -46,7 +46,7 @@ from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.types.builtin.numeric import NanError
 from dsdb.sql.types.sql_type import stored_type
 
-Batches: TypeAlias = AsyncGenerator[pa.RecordBatch, None]
+Batches: TypeAlias = AsyncGenerator[pa.RecordBatch]
 
 
 class _RowPolicy:

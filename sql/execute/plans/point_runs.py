@@ -86,7 +86,7 @@ class PointRuns:
                 await writing.store()
                 if execution.queue is not None:
                     await run_queue(execution)
-            except (SqlError, OutOfStepError):
+            except SqlError, OutOfStepError:
                 txn.rollback_to(mark)
                 break
             finally:

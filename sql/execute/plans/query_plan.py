@@ -9,7 +9,7 @@ Invariants:
 
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from operator import call
 from typing import Any, TypeAlias
 
@@ -40,7 +40,6 @@ from dsdb.sql.plan.operators import Adaptive, DuckdbQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.resources.planning_work import TABLE_TOKENS, TOKEN_CHARS, plan_once
 from dsdb.sql.resources.worker_thread import (

@@ -1,5 +1,7 @@
 """A statement that changes rows: runs its tree of operators to its end, and makes its result."""
 
+from functools import cached_property
+
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
@@ -10,7 +12,6 @@ from dsdb.sql.execute.operators.run import ALL, begin_run, collect
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.mutate import ROW_COUNT
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 

@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import pyarrow as pa
 import trio
@@ -38,8 +38,6 @@ from dsdb.sql.table.detaching import detached_columns
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.batch_sizes import cut
 from dsdb.storage.columnar.blocks.provisional import RowAction
-
-T = TypeVar("T")
 
 BLOCKS_IN_FLIGHT_MAX = 4
 """Blocks that are encoded or sent at a time.  They take some 30 MB."""
@@ -161,10 +159,10 @@ class BlockIngest:
                 await self._write_sorted(ordered, sum(column.nbytes for column in ordered.columns))
         self._close_runs()
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         return work() if self._block_writer is None else await self._block_writer.run_in_thread(work)
 
-    async def _run_file_work(self, work: Callable[[], T]) -> T:
+    async def _run_file_work[T](self, work: Callable[[], T]) -> T:
         """Run work on the file of runs in a worker thread.  Raises DiskFullError."""
         try:
             return await self._in_thread(work)

@@ -163,7 +163,7 @@ def _parse_column(texts: pa.Array, type_: SqlType, zone: TimeZone, parse: Callab
     others = (texts if common is None else pc.if_else(common.is_null(), texts, pa.scalar(None, texts.type))).dictionary_encode()
     try:
         values = row_arrow.datums_to_arrow(layout_column(0, type_), list(map(parse, others.dictionary.to_pylist())))
-    except (SqlError, ValueRangeError):
+    except SqlError, ValueRangeError:
         return None
     if common is None:
         return values.take(others.indices)

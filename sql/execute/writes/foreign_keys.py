@@ -493,7 +493,7 @@ class _Action:
                     await self._steps.all_rows(part, [_with_new_key(reference, old, keys) for old in part], writing)
         await writing.finish()
 
-    async def _by_columns(self, batches: AsyncGenerator[pa.RecordBatch, None], writing: Writing) -> None:
+    async def _by_columns(self, batches: AsyncGenerator[pa.RecordBatch], writing: Writing) -> None:
         child = writing.writer.rows
         async with writing.by_columns(deletes=self._deletes), aclosing(batches):
             async for batch in batches:

@@ -10,7 +10,7 @@ Invariants:
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -30,7 +30,6 @@ with deferrable_imports():
     from dsdb.sql.execute.writes.sorted_runs import Runs, Span
     from dsdb.sql.resources.temporary_files import temporary_file_error
 
-T = TypeVar("T")
 Places: TypeAlias = npt.NDArray[np.int64]
 
 SORTED_TIMES = 3
@@ -82,7 +81,7 @@ class KeySorter:
         if gathered:
             await _file_work(_add_run, runs, gathered)
 
-    async def groups(self, keys_max: int) -> AsyncGenerator[KeyGroups, None]:
+    async def groups(self, keys_max: int) -> AsyncGenerator[KeyGroups]:
         """Yield all groups, with at most this many keys at a time.  Raises DiskFullError."""
         if self._runs is not None:
             await self._spill()
@@ -94,7 +93,7 @@ class KeySorter:
                 some = starts[begin : begin + keys_max + 1]
                 yield KeyGroups(keys.take(some[:-1]).to_pylist(), some - some[0], [column[some[0] : some[-1]] for column in columns])
 
-    async def keys(self, keys_max: int) -> AsyncGenerator[list[bytes], None]:
+    async def keys(self, keys_max: int) -> AsyncGenerator[list[bytes]]:
         """Yield only the keys of the groups.  Raises DiskFullError."""
         async with aclosing(self.groups(keys_max)) as parts:
             async for groups in parts:
@@ -131,7 +130,7 @@ def _add_run(runs: Runs, batches: Sequence[pa.RecordBatch]) -> None:
     runs.add(_sorted(batches))
 
 
-async def _file_work(work: Callable[..., T], *arguments: object) -> T:
+async def _file_work[T](work: Callable[..., T], *arguments: object) -> T:
     try:
         return await evaluate_in_thread(work, *arguments)
     except OSError as error:

@@ -7,7 +7,6 @@ Invariants:
 import weakref
 from collections.abc import Callable, Hashable
 from copy import copy
-from typing import Generic, TypeVar
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
@@ -19,10 +18,8 @@ from dsdb.sql.session.context.execution import Execution
 WRITES_MAX = 2_048
 """Compiled writes that one statement keeps."""
 
-T = TypeVar("T")
 
-
-class LateWrites(Generic[T]):
+class LateWrites[T]:
     """The cache of one plan."""
 
     def __init__(self) -> None:

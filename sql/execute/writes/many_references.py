@@ -208,7 +208,7 @@ class RemovedJoin:
 
 async def read_children(
     reference: Reference, keys: Mapping[bytes, RemovedKey], found: UnreadRows, carried: frozenset[int], execution: Execution
-) -> AsyncGenerator[pa.RecordBatch, None]:
+) -> AsyncGenerator[pa.RecordBatch]:
     """Yield the found rows that refer to removed keys, in the order of the search.  After an update, the new key follows each."""
     child, parent, rest = rows_of(reference.child), rows_of(reference.parent), iter(found.keys)
     sizes = BatchRows(PROBE_ROWS, bulk_limits.GATHER_ROWS, bulk_limits.GATHER_BYTES)

@@ -73,7 +73,7 @@ async def stored_rows(
     *,
     keys_only: bool = False,
     carried: Set[int] = frozenset(),
-) -> AsyncGenerator[StoredRows, None]:
+) -> AsyncGenerator[StoredRows]:
     """Yield the rows at some distinct, ascending keys, in any order.  keys_only: only the columns of the key.  Raises PortError.
 
     If the keys are many, and their span has not many more rows, it scans the span and keeps the rows at the keys.  Otherwise it looks up
@@ -115,7 +115,7 @@ async def _has_more_rows(table: TableRows, span: Span, count: int, runner: Stage
 class MovedKeyError(Exception):
     """DO UPDATE changes a key that finds rows.  parts: all proposed rows, complete and checked, in the order of the source."""
 
-    def __init__(self, parts: AsyncGenerator[list[Row], None]) -> None:
+    def __init__(self, parts: AsyncGenerator[list[Row]]) -> None:
         super().__init__()
         self.parts = parts
 
@@ -172,7 +172,7 @@ class ManyUpserts:
     def _locks_all_keys(self) -> bool:
         return self._update is not None and self._arbiters[0].is_primary
 
-    async def _keys_to_lock(self, proposed: pa.Table) -> AsyncGenerator[list[bytes], None]:
+    async def _keys_to_lock(self, proposed: pa.Table) -> AsyncGenerator[list[bytes]]:
         txn, runner = self._execution.txn.unmarked, self._execution.services.runner
         for arbiter in self._sought:
             async with aclosing(self._groups(proposed, arbiter)) as parts:
@@ -188,7 +188,7 @@ class ManyUpserts:
 
     # ---- Finding conflicts ----
 
-    async def _groups(self, proposed: pa.Table, arbiter: IndexEntries) -> AsyncGenerator[KeyGroups, None]:
+    async def _groups(self, proposed: pa.Table, arbiter: IndexEntries) -> AsyncGenerator[KeyGroups]:
         """Yield the proposed rows that can conflict, by their keys.  They have their numbers, and for DO UPDATE then all columns."""
         with closing(KeySorter(self._execution.services.duckdb.spill_directory)) as sorter:
             begin = 0
@@ -201,7 +201,7 @@ class ManyUpserts:
                 async for groups in parts:
                     yield groups
 
-    async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[StoredRows, None]:
+    async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[StoredRows]:
         """Yield the rows that have some keys of an arbiter.  For DO NOTHING, only their places count."""
         txn, runner = self._execution.txn.unmarked, self._execution.services.runner
         carried = self._write.carried if arbiter.is_primary else frozenset()

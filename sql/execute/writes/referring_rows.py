@@ -82,7 +82,7 @@ class KeptKeys:
         """Return up to KEYS_READ_MAX keys as a list."""
         return self if self._batches else self._latest
 
-    async def parts(self) -> AsyncGenerator[list[bytes], None]:
+    async def parts(self) -> AsyncGenerator[list[bytes]]:
         """Yield the keys in lists, and let other tasks run between them."""
         rest = iter(self)
         while part := list(islice(rest, KEYS_READ_MAX)):

@@ -18,7 +18,7 @@ Invariants:
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import compress, groupby, islice
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 import numpy as np
@@ -68,13 +68,10 @@ class LeafSteps(Protocol):
         """See `CompiledWrite.later_steps`."""
 
 
-_CompiledT = TypeVar("_CompiledT", bound=LeafSteps)
-
-
-class Leaf(Generic[_CompiledT]):
+class Leaf[CompiledT: LeafSteps]:
     """The write to one leaf."""
 
-    def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[SequenceDefault, ...]) -> None:
+    def __init__(self, compiled: CompiledT, tree: PartitionTree, row_id: tuple[SequenceDefault, ...]) -> None:
         self.compiled, self.table, self._row_id = compiled, compiled.write.table, row_id
         self.places = tree.places(self.table)
         self.row_of = picker(self.places)
@@ -114,18 +111,18 @@ class Leaf(Generic[_CompiledT]):
         return part
 
 
-class Leaves(Generic[_CompiledT]):
+class Leaves[CompiledT: LeafSteps]:
     """The leaves of one write.  compile_: compiles the write to a leaf."""
 
-    def __init__(self, write: Write, keys: PartitionKeys, compile_: Callable[[Write], _CompiledT]) -> None:
+    def __init__(self, write: Write, keys: PartitionKeys, compile_: Callable[[Write], CompiledT]) -> None:
         self.write, self.keys, self._compile = write, keys, compile_
-        self._known = LateWrites[Leaf[_CompiledT]]()
+        self._known = LateWrites[Leaf[CompiledT]]()
 
-    def of(self, table: TableDescriptor, execution: Execution) -> Leaf[_CompiledT]:
+    def of(self, table: TableDescriptor, execution: Execution) -> Leaf[CompiledT]:
         """Return the write to a leaf.  Raises SqlErrors."""
         return self._known.get(table.table_id, execution, partial(self._bound, table))
 
-    def _bound(self, table: TableDescriptor, binder: StatementBinder) -> Leaf[_CompiledT]:
+    def _bound(self, table: TableDescriptor, binder: StatementBinder) -> Leaf[CompiledT]:
         tree = self.keys.tree
         return Leaf(self._compile(bind_leaf_write(self.write, tree, table, binder)), tree, row_id_of(table, binder))
 

@@ -72,7 +72,7 @@ class ScanFilters:
             try:
                 if not rows_of(table).span.contains(key) or await self._step(source)([_row(source, table, value)], run):
                     return True
-            except (SqlError, UnknownLayoutError):
+            except SqlError, UnknownLayoutError:
                 return True
             is_known = True
         return not is_known

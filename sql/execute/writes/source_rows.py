@@ -188,7 +188,7 @@ class SourceRows:
             rows = await self._changing(rows, run)
         return [key_of(row) for row in rows if row[first] is not None]
 
-    async def _keys(self, found: Found, run: Run) -> AsyncGenerator[list[bytes], None]:
+    async def _keys(self, found: Found, run: Run) -> AsyncGenerator[list[bytes]]:
         """Do the same for any number of rows, in parts."""
         write, rows = self._mutate.write, self._mutate.write.target.rows
         if not isinstance(found, pa.Table):
@@ -215,7 +215,7 @@ async def _rows_besides(found: pa.Table, known: pa.Table, key_positions: Sequenc
     return await evaluate_in_thread(found.filter, np.isin(np.arange(len(found)), places)) if len(places) else found[:0]
 
 
-async def lock_in_order(parts: AsyncGenerator[Sequence[bytes], None], strength: LockStrength, execution: Execution) -> None:
+async def lock_in_order(parts: AsyncGenerator[Sequence[bytes]], strength: LockStrength, execution: Execution) -> None:
     """Lock many keys that a statement may write.  They come in any order, and are locked in key order, like those of other statements."""
     with closing(KeySorter(execution.services.duckdb.spill_directory)) as sorter:
         async with aclosing(parts):

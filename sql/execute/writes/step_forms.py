@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack
 from copy import copy
 from functools import cached_property, partial
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
@@ -50,7 +50,6 @@ from dsdb.storage.python_source import Source
 with deferrable_imports():
     from dsdb.sql.execute.writes.column_values import ColumnValues
 
-T = TypeVar("T")
 Rows: TypeAlias = Sequence[Row]
 Batch: TypeAlias = pa.RecordBatch
 RowStep: TypeAlias = Callable[[Rows, Rows, Writing], Awaitable[Rows]]
@@ -243,7 +242,7 @@ class BatchedSteps(NamedTuple):
         return await self.after.columns(*found, writing) if found[1].num_rows else found[1]
 
 
-async def on_trial(work: Callable[[], Awaitable[T | None]], writing: Writing) -> T | None:
+async def on_trial[T](work: Callable[[], Awaitable[T | None]], writing: Writing) -> T | None:
     """Do work that has no effects if it returns None.  The same holds after an error, which an earlier row's trigger may precede."""
     if writing.is_disturbed:
         return None

@@ -105,7 +105,7 @@ def _changed(change: _Change, *arrays: pa.Array) -> pa.Array | None:
             if sum([each.nbytes for each in part]) > 4 * UNCOUNTED_CHARS:
                 return None
             texts += [msgspec.json.format(each, indent=0) for each in map(msgspec.json.encode, ordered_objects(change(*part)))]
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return None
     values = pa.array(texts, pa.binary()).view(pa.string())
     return pc.replace_with_mask(pa.nulls(count, pa.string()), is_valid, values) if is_valid.false_count else values

@@ -55,7 +55,7 @@ def members(texts: pa.Array, keys: pa.Array) -> pa.Array | None:
         return None  # half a surrogate pair is an error in any key
     try:
         found = _BETWEEN.join(map(attrgetter("member"), _reader(key)(joined)))
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return None
     parts = pc.split_pattern(pa.array([found]), _BETWEEN).flatten().view(pa.string())
     is_there = pc.not_equal(parts, "")

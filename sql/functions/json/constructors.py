@@ -60,7 +60,7 @@ def _is_json(text: str, kind: str, is_unique: bool) -> bool:
         parse_json(text)
         if is_unique:
             _with_unique_keys(text)
-    except (InvalidTextError, DuplicateJsonKeyError):
+    except InvalidTextError, DuplicateJsonKeyError:
         return False
     return kind in ("", _KINDS.get(text.lstrip(BLANKS)[0], "SCALAR"))
 

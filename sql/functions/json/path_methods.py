@@ -181,7 +181,7 @@ def _text(item: Any, method: str, kinds: str = "string or numeric") -> str:
 def _parsed(text: str, type_: SqlType, method: str, named: SqlType | None = None) -> Any:
     try:
         return parse_text(text, type_)
-    except (InvalidTextError, NumericOutOfRangeError):
+    except InvalidTextError, NumericOutOfRangeError:
         message = f'argument "{text}" of jsonpath item method .{method}() is invalid for type {(named or type_).general_name}'
         raise NonNumericItemError(message) from None
 
@@ -189,7 +189,7 @@ def _parsed(text: str, type_: SqlType, method: str, named: SqlType | None = None
 def _double(item: Any) -> Any:
     try:
         value = parse_text(_text(item, "double"), DOUBLE)
-    except (InvalidTextError, NumericOutOfRangeError):
+    except InvalidTextError, NumericOutOfRangeError:
         value = math.nan
     if not isinstance(value, float) or not math.isfinite(value):
         raise NonNumericItemError("argument of jsonpath item method .double() is not a valid double precision number")

@@ -37,7 +37,7 @@ def _crc32c(data: bytes) -> int:
 def _in_range(function: Callable[[float], float], value: float) -> float:
     try:
         result = function(value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise NumericOutOfRangeError("value out of range: overflow") from None
     if not result and function is math.gamma:
         raise NumericOutOfRangeError("value out of range: underflow")

@@ -22,7 +22,7 @@ from dsdb.sql.types.search.documents import DOCUMENT_BYTES_MAX, PLACES_MAX, POSI
 from dsdb.sql.types.search.queries import AND, PHRASE, query_text
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of_words, read_query, read_web_query
 
-JSON_SCALAR = re.compile(r'(?P<string>"(?:[^"\\]|\\.|(?!))*+")(?P<key>\s*:)?|(?P<numeric>[-0-9][-+.eE0-9]*)|(?P<boolean>true|false)')
+JSON_SCALAR = re.compile(r'(?P<string>"(?:[^"\\]|\\.)*+")(?P<key>\s*:)?|(?P<numeric>[-0-9][-+.eE0-9]*)|(?P<boolean>true|false)')
 """Matches the keys and values in a valid text of JSON.  The name of the last group is their kind."""
 _ENTRY_BYTES_MIN = 4
 """Space for the positions of a lexeme that occurs once."""

@@ -32,7 +32,7 @@ _NO_WORDS = _COMPOUNDS | {BLANK, TAG}
 _POOR_ENDS = _NO_WORDS | {"sfloat", "version", "float", "int", "uint", "protocol", "entity"}
 _OPTION = deferrable_pattern(
     r"""[\s,]*(?:"(?P<quoted_name>[^"]*)"|(?P<name>[^\s,="][^\s=]*))\s*=\s*
-    (?:E?'(?P<single>(?:[^']|''|(?!))*+)'|"(?P<double>(?:[^"]|""|(?!))*+)"|(?P<bare>[^\s'"][^\s,]*))""",
+    (?:E?'(?P<single>(?:[^']|'')*+)'|"(?P<double>(?:[^"]|"")*+)"|(?P<bare>[^\s'"][^\s,]*))""",
     re.VERBOSE | re.ASCII,
 )
 

@@ -88,7 +88,7 @@ def _combined(operator: str, distance: int, left: _Ends | None, right: _Ends | N
 def _entry_pattern(lexeme: str, is_prefix: bool) -> re.Pattern[str] | None:
     if _PLAIN.fullmatch(lexeme) is None:
         return None
-    rest = "(?:[^']|''|(?!))*+" if is_prefix else ""
+    rest = "(?:[^']|'')*+" if is_prefix else ""
     # The test of the preceding character comes second, so that the search can skip to the literal.
     return re.compile(rf"'{re.escape(lexeme)}(?<![^ ].{{{len(lexeme) + 1}}}){rest}'(?!'):?(\S*)", re.DOTALL)
 

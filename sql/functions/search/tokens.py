@@ -55,7 +55,7 @@ _HOST = rf"(?>{_LABELS}\.[A-Za-z]{{2,}}+(?!\d)(?::\d++)?)"
 _NUMWORD = rf"(?=[{_ALNUM}])(?!\d++(?!{_INNER}))[A-Za-z{_LETTER}{_MARK}]*+\d{_INNER}*+"
 _HOPS = rf"/(?:~/|\.\.?/){{0,{_PARTS_MAX}}}"
 _PARENT = r"\.\.(?![^/\s])"
-_NAME = rf"\w(?:[\w-]++|\.\w|{_HOPS}[~.]?\w|(?!))*+(?:{_HOPS}{_PARENT})?"
+_NAME = rf"\w(?:[\w-]++|\.\w|{_HOPS}[~.]?\w)*+(?:{_HOPS}{_PARENT})?"
 _PATH = rf"{_HOPS}(?:[~.]?{_NAME}|{_PARENT})"
 _WORD = rf"(?:[A-Za-z{_LETTER}]|\d++{_INNER}){_INNER}*+"
 _TOKEN = deferrable_pattern(
@@ -71,7 +71,7 @@ _TOKEN = deferrable_pattern(
             r"(?P<protocol>[A-Za-z]++://)",
             rf"(?P<other_email>{_NUMWORD}@{_HOST})",
             rf"(?P<file>(?:[A-Za-z]++|{_NUMWORD})(?:\.{_NAME}|{_PATH})|(?:\d++|~|\.\.?|){_PATH}|~{_NAME}|{_PARENT})",
-            rf"(?P<words>{_WORD}(?:-{_WORD}|(?!))*+)",
+            rf"(?P<words>{_WORD}(?:-{_WORD})*+)",
             r"(?P<uint>\d++)",
             rf"(?P<entity>&(?:[A-Za-z:_][{_ALNUM}:_.-]*+|#\d++|#[xX][0-9A-Fa-f]++);)",
             rf"(?P<blank>.[^-+&/<{_ALNUM}]*+)",
@@ -79,7 +79,7 @@ _TOKEN = deferrable_pattern(
     ),
     re.ASCII | re.DOTALL,
 )
-_ATTRIBUTES = r"""(?:[\w\s=#/:.&?%~-]|'(?:[^'\\]|\\.\\?+|(?!))*+'|"(?:[^"\\]|\\.\\?+|(?!))*+"|(?!))*+>"""
+_ATTRIBUTES = r"""(?:[\w\s=#/:.&?%~-]|'(?:[^'\\]|\\.\\?+)*+'|"(?:[^"\\]|\\.\\?+)*+")*+>"""
 _TAG = deferrable_pattern(
     rf"<(?:(?:/[A-Za-z]|[A-Za-z:_])[{_ALNUM}:_.-]*+(?:/?>|\s{_ATTRIBUTES})|(?:![Dd]|\?x){_ATTRIBUTES})", re.ASCII | re.DOTALL
 )

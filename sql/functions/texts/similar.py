@@ -16,7 +16,7 @@ with deferrable_imports():
     from dsdb.sql.functions.texts.patterns.matchers import Matcher, compile_pattern
 
 _PATTERNS_CACHED_MAX = 256
-_BRACKETS = re.compile(r"\[\^?+(?:\[[:.=][^]]*\]|(?!\[[:.=]).|(?!))++", re.DOTALL)
+_BRACKETS = re.compile(r"\[\^?+(?:\[[:.=][^]]*\]|(?!\[[:.=]).)++", re.DOTALL)
 """The start of a bracket expression that a `]` would end."""
 _SPECIAL = {"%": ".*", "_": ".", "(": "(?:", ".": "\\.", "^": "\\^", "$": "\\$", "\\": "\\\\"}
 

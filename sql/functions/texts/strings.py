@@ -173,7 +173,7 @@ def _decode(text: str, form: str) -> bytes:
             return bytes.fromhex(text)
         if form == "base64":
             return base64.b64decode("".join(split_at_blanks(text)), validate=True)
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         raise InvalidParameterError(f"invalid {form} text") from None
     if form == "escape":
         raise InvalidTextError("invalid input syntax for type bytea")

@@ -61,7 +61,7 @@ def _column_function(function: Callable[..., Times], result: pa.DataType) -> Cal
                 if (times := made[rows]).min() < _FIRST or times.max() > _LAST:
                     return None
                 made[rows] = function(setting, times, *settings)
-        except (_UnusualError, SqlError):
+        except _UnusualError, SqlError:
             return None
         return pa.array(made, mask=is_null).view(result)
 

@@ -112,7 +112,7 @@ def _with_root(value: str | None, version: str | None, standalone: str | None) -
 def _is_well_formed(text: str, option: str = "document") -> bool:
     try:
         (checked_document if option == "document" else checked_content)(text)
-    except (InvalidXmlContentError, InvalidXmlDocumentError, StatementTooComplexError):
+    except InvalidXmlContentError, InvalidXmlDocumentError, StatementTooComplexError:
         return False
     return True
 

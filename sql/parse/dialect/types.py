@@ -1,7 +1,6 @@
 """The grammar of names, of types, and of literals with a type before them."""
 
 from collections.abc import Container, Sequence
-from typing import TypeVar
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.cursor import NO_NAME, Cursor
@@ -14,7 +13,6 @@ from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, FIELD_MASKS, Inter
 from dsdb.sql.types.times.time_format import format_interval
 from dsdb.sqlglot_copy import exp
 
-E = TypeVar("E", bound=exp.Expr)
 _WORD, _QUOTED = TokenKind.WORD, TokenKind.QUOTED_NAME
 _SPELLINGS = {
     "BOOL": "BOOLEAN", "INT2": "SMALLINT", "INT4": "INT", "INTEGER": "INT", "INT8": "BIGINT", "REAL": "FLOAT", "FLOAT4": "FLOAT",
@@ -95,12 +93,12 @@ class TypeGrammar(Cursor):
             node = exp.Dot(this=node, expression=part)
         return node
 
-    def located(self, node: E, at: int) -> E:
+    def located[E: exp.Expr](self, node: E, at: int) -> E:
         """Give a new node the offsets of the token at an index."""
         token = self.tokens[at]
         return at_offsets(node, token.start, token.end)
 
-    def comparing(self, node: E) -> E:
+    def comparing[E: exp.Expr](self, node: E) -> E:
         """Note that a node compares values by operators that may be a user's, as IN does."""
         return node if self.is_stored else SPELLING.set(node, Spelling("="))
 

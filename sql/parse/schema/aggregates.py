@@ -9,7 +9,7 @@ Not here: DROP, RENAME, OWNER TO and SET SCHEMA (`objects`).
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidFunctionDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, TableName
@@ -19,7 +19,6 @@ from dsdb.sql.parse.phrases import is_string, switch_of, take_signed, take_value
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.tokenizer import tokenize
 
-T = TypeVar("T")
 _Take: TypeAlias = Callable[[Parser], object]
 """Takes the value of an attribute."""
 
@@ -62,7 +61,7 @@ class AlterOperatorStatement(Definition, frozen=True, kw_only=True):
         return "ALTER OPERATOR"
 
 
-def _in_string(parser: Parser, take: Callable[[Parser], T]) -> T:
+def _in_string[T](parser: Parser, take: Callable[[Parser], T]) -> T:
     """Take a string, and parse its text."""
     text = parser.string()
     inner = Parser(tokenize(text), text)

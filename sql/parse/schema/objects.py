@@ -8,7 +8,6 @@ Not here: GRANT (`rights.grants`).
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -17,8 +16,6 @@ from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import NAMINGS, Naming, ObjectName, take_object_name, take_object_names
 from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_dotted
-
-T = TypeVar("T")
 
 
 class Definition(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,7 +80,7 @@ def parse_drop(parser: Parser, kind: str) -> DropObjects:
     return DropObjects(if_exists=parser.take("IF", "EXISTS"), names=take_object_names(parser, kind), cascade=take_cascade(parser))
 
 
-def parse_alter_object(parser: Parser, kind: str, others: Callable[[Parser, ObjectName], T] | None = None) -> AlterObject | T:
+def parse_alter_object[T](parser: Parser, kind: str, others: Callable[[Parser, ObjectName], T] | None = None) -> AlterObject | T:
     """Parse ALTER of a kind of objects.  others: parses the actions that only this kind has."""
     name, naming = take_object_name(parser, kind), NAMINGS[kind]
     if naming is not Naming.OPERATOR and parser.take("RENAME", "TO"):

@@ -43,5 +43,5 @@ def parse_token(text: str) -> PartitionToken:
     """Decode a token.  Raises InvalidParameterError."""
     try:
         return msgspec.json.decode(base64.b64decode(text, validate=True), type=PartitionToken)
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise InvalidParameterError("invalid token of a partition", hint="EXPLAIN (PARTITIONS) returns the tokens of a query.") from None

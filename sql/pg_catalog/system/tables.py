@@ -9,7 +9,6 @@ Invariants:
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -39,7 +38,6 @@ from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span, prefix_span, table_pref
 from dsdb.storage.timestamp import to_milliseconds
 from dsdb.timeline import StageProgress, Times
 
-T = TypeVar("T")
 PAUSE_ROWS = 200
 """Ranges after which other tasks may run, some milliseconds."""
 
@@ -54,7 +52,7 @@ async def system_rows(execution: Execution, table: TableDescriptor) -> Sequence[
     return [(last_value, 0, is_called)]
 
 
-async def answers_of(question: Awaitable[tuple[T, Sequence[str]]], execution: Execution) -> T:
+async def answers_of[T](question: Awaitable[tuple[T, Sequence[str]]], execution: Execution) -> T:
     """Return the answers of all nodes to a question, and warn the client of each node that has not answered."""
     found, missing = await question
     execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]

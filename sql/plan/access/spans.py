@@ -24,7 +24,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from decimal import Decimal
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, TypeAlias
 
 import msgspec
@@ -49,7 +49,6 @@ from dsdb.sql.plan.access.constraints import (
 )
 from dsdb.sql.plan.access.monotonic import Limit, monotonic_column
 from dsdb.sql.ports.stages import ColumnBound
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum

@@ -123,7 +123,7 @@ class LeafEstimate:
             return self._groups(_names_in(windows[0].partition))
         try:
             counts = [0 if node is None else _number(node, self._parameters) for node in (tail.limit, tail.offset)]
-        except (SqlError, UnclearError):
+        except SqlError, UnclearError:
             return self.rows
         return float(sum(counts)) if tail.limit is not None else self.rows
 

@@ -36,7 +36,7 @@ def index_statistics(table: TableStatistics, path: IndexPath) -> TableStatistics
     if found is None:
         try:
             found = _computed(table, path)
-        except (SqlError, UnclearError, ValueRangeError, KeyError, pa.ArrowException):
+        except SqlError, UnclearError, ValueRangeError, KeyError, pa.ArrowException:
             found = table  # a text in the sample may be cut, or a column be newer
         table.of_indexes[path.index.index_id] = found
     return found

@@ -81,7 +81,7 @@ class SampledRows:
             truth = self._truth(condition)
             # A condition without columns has one value for all rows.
             return pa.repeat(truth, self.row_count) if isinstance(truth, pa.Scalar) else truth
-        except (UnclearError, pa.ArrowException, SqlError, ValueRangeError, KeyError, TypeError, OverflowError):
+        except UnclearError, pa.ArrowException, SqlError, ValueRangeError, KeyError, TypeError, OverflowError:
             return None
 
     def _truth(self, node: Scalar) -> pa.Array:

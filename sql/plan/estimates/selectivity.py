@@ -17,7 +17,7 @@ import bisect
 import math
 from collections.abc import Callable, Sequence
 from decimal import Decimal
-from functools import partial, reduce
+from functools import cached_property, partial, reduce
 from operator import attrgetter
 from typing import Any, TypeAlias
 
@@ -48,7 +48,6 @@ from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, ConstraintR
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.assumptions import Assumptions, Measure, is_variable
 from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.statistics.gathering import SAMPLE_ROWS
 from dsdb.sql.statistics.table import TableStatistics, has_histogram
 from dsdb.storage.datum import Datum

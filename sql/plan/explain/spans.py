@@ -48,7 +48,7 @@ def _spelled_key(leaf: LeafPlan, key: bytes) -> str:
         codec = key_codec(rows.key_codec.columns[:count])
         try:
             values, _ = codec.decode_from(key, rows.columns_offset)
-        except (KeyFormatError, IndexError, ValueError):
+        except KeyFormatError, IndexError, ValueError:
             continue
         spelled = ("NULL" if value is None else key_text(value, column.type) for value, column in zip(values, columns))
         return ", ".join(spelled)

@@ -4,6 +4,7 @@ import itertools
 import operator
 from collections import Counter
 from collections.abc import Callable, Iterable
+from functools import cached_property
 from typing import TypeAlias
 
 from dsdb.sql.bind.queries.scope import BaseSource
@@ -13,7 +14,6 @@ from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Item, Relat
 from dsdb.sql.ir.rewriting import Tree, columns_in, find_relations, relations_in
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of, constant
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
 Change: TypeAlias = Callable[[list[Scalar]], list[Scalar]]

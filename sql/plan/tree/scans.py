@@ -11,7 +11,7 @@ If a run finds far more rows than expected, DuckDB takes over (`operators.Adapti
 import itertools
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
+from functools import cached_property, partial
 
 import msgspec
 
@@ -52,7 +52,6 @@ from dsdb.sql.plan.operators import DuckdbWork, Estimate, IntersectedIndex, Oper
 from dsdb.sql.plan.rewrites.conditions import with_new_parts
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, outer_columns, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, DuckdbOnlyError, NoOrderError, OwnRead, Request, Scope
-from dsdb.sql.resources.cached_attributes import cached_property
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BOOL, UUID
 from dsdb.storage.datum import Kind

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, nullcontext
 from operator import itemgetter
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 
@@ -45,8 +45,6 @@ from dsdb.sql.session.state.attempt import BatchCounts, Nesting, OutOfStepError
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.types.sql_type import BIGINT, VOID, SqlType
-
-T = TypeVar("T")
 
 DEPTH_MAX = 8
 """Calls within calls in a batch."""
@@ -354,7 +352,7 @@ class Batch:
                         raise OutOfStepError("another transaction has changed rows that the calls had read")
 
 
-async def run_batch(
+async def run_batch[T](
     bodies: Bodies, execution: Execution, names: Sequence[str], work: Callable[[Batch], Awaitable[T]], allowed: Allowed
 ) -> T | None:
     """Do what `call_batches.try_batch` does."""

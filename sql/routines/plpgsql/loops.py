@@ -32,7 +32,7 @@ from dsdb.sql.routines.plpgsql.variables import Target, is_row_target, nulls_of,
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD, SqlType
 from dsdb.storage.arrays import firsts_of, lengths_of, make_array
 
-Parts = Callable[[Activation], AsyncGenerator[tuple[SqlType, Sequence[Any]], None]]
+Parts = Callable[[Activation], AsyncGenerator[tuple[SqlType, Sequence[Any]]]]
 """Yields the values of a loop's turns in parts, each with their type."""
 CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], Step]
 _AT_HEAD = Step(lambda writer: writer.source.line("run.place = place"), 0, joined([]).for_set)
@@ -121,7 +121,7 @@ def _over_rows(head: syntax.OverRows, scope: Scope) -> _Items:
         raise SqlSyntaxError(message, position=head.targets[0].offset + 1)
     query, assign = query_of(head.query, scope), row_target(head.targets, scope)
 
-    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]], None]:
+    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]]]:
         is_empty = True
         async with aclosing((await query.prepared(run)).parts(run, is_loop=True)) as parts:
             async for part in parts:
@@ -141,7 +141,7 @@ def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[_Items, Scope]:
         raise SqlSyntaxError("cursor FOR loop must use a bound cursor variable", position=head.cursor.offset + 1)
     open_cursor, variable = bound_opener(head.cursor, head.arguments, scope), scope.unit.variable(head.name.parts[-1], RECORD)
 
-    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]], None]:
+    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]]]:
         cursors, earlier_name = run.frame.execution.session.cursors, run.values[cursor_slot]
         name = await open_cursor(run)
         cursor = cursors.find(name)
@@ -164,7 +164,7 @@ def _over_array(head: syntax.OverArray, scope: Scope) -> _Items:
     array, is_single = Expression(head.array, scope), len(head.targets) == 1 and not is_row_target(head.targets, scope)
     assign = scalar_target(head.targets[0], scope) if is_single else row_target(head.targets, scope)
 
-    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]], None]:
+    async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]]]:
         type_, items = await array.value(run)
         if items is None:
             raise NullNotAllowedError("FOREACH expression must not be null")

@@ -72,7 +72,7 @@ def compile_raise(statement: syntax.Raise, scope: Scope) -> Step:
     return awaiting(raise_message).with_set_form(for_set)
 
 
-async def _raised(statement: syntax.Raise, texts: AsyncGenerator[str | None, None]) -> SqlError:
+async def _raised(statement: syntax.Raise, texts: AsyncGenerator[str | None]) -> SqlError:
     """Return the error or the notice of RAISE.  texts: of its values, and then of its options."""
     given = {} if statement.condition is None else {"errcode": statement.condition}
     async with aclosing(texts):

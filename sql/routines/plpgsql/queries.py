@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Seque
 from contextlib import aclosing
 from functools import lru_cache, partial
 from operator import itemgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from dsdb.sql.bind.statements.nested import NestedStatement, for_variables, nested_statements
 from dsdb.sql.condition_names import condition_error
@@ -27,14 +27,13 @@ from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.text.backslash_strings import StringRules
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, UNKNOWN, SqlType, row_of
 
-T = TypeVar("T")
 _SELECT = "SELECT "
 _QUERY_WORD = re.compile(r"\b(?:select|from)\b", re.IGNORECASE)
 _INT_DIGITS_MAX = 9
 _CONSTANTS: dict[str, Typed] = {"true": (BOOL, True), "false": (BOOL, False)}
 
 
-async def in_time(text: str, work: Callable[[], T]) -> T:
+async def in_time[T](text: str, work: Callable[[], T]) -> T:
     """Do work that grows with a text, in a thread if the text is long."""
     return work() if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(work)
 
@@ -58,7 +57,7 @@ class Prepared(NamedTuple):
             return Result("")
         return await _within(run, self.line, run.frame.run(self.statement, self.parameters, wanted, stops=stops))
 
-    async def parts(self, run: Activation, *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
+    async def parts(self, run: Activation, *, is_loop: bool = False) -> AsyncGenerator[Result]:
         """Do the same as `Frame.parts`."""
         if self.statement is None:
             yield Result("")
@@ -83,7 +82,7 @@ class Prepared(NamedTuple):
         return f"parameters: {', '.join(texts)}" if texts else None
 
 
-async def _within(run: Activation, line: str | None, work: Awaitable[T]) -> T:
+async def _within[T](run: Activation, line: str | None, work: Awaitable[T]) -> T:
     """Do some work with a line in the context of its errors."""
     run.sql = line
     try:

@@ -133,7 +133,7 @@ async def sequence_data(execution: Execution, oid: int) -> str:
     """Run pg_get_sequence_data(), and return the text of its row.  The fields are NULL unless the user may read such a sequence."""
     try:
         sequence = usable_sequence(execution, oid, Right.SELECT)
-    except (InsufficientPrivilegeError, UndefinedTableError, WrongObjectTypeError):
+    except InsufficientPrivilegeError, UndefinedTableError, WrongObjectTypeError:
         return "(,)"
     value, is_called = await sequence_position(execution, sequence)
     return f"({value},{is_called})"

@@ -14,7 +14,7 @@ Not here: sequences (`commands.sequences`), counters (`counts`), and advisory lo
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 import msgspec
 
@@ -45,7 +45,6 @@ from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 
-T = TypeVar("T")
 LOCKED_ROWS_MAX = 100_000
 """Rows that one statement may lock one by one: with KEY SHARE or SKIP LOCKED, or for its constraints."""
 REPLAY_WAIT_S = 5.0
@@ -162,7 +161,7 @@ class Execution(msgspec.Struct, eq=False):
         """The rights of the current user."""
         return Access(self.catalog, self.session.current_user, None, self.session.settings.extension_schema_id)
 
-    def once(self, call: Call, make: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def once[T](self, call: Call, make: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Make a call with an effect, unless an earlier run of the statement has.  Raises OtherCallsError."""
         return make() if (calls := self.attempt.calls) is None else calls.once(call, make)
 
@@ -213,7 +212,7 @@ class Execution(msgspec.Struct, eq=False):
         """Store the buffered writes as intents, which may wait for other transactions."""
         await self.wait_without_catalog(self.txn.flush(self.session.settings.lock_timeout_s))
 
-    async def wait_without_catalog(self, waiting: Awaitable[T]) -> T:
+    async def wait_without_catalog[T](self, waiting: Awaitable[T]) -> T:
         """Release the catalogue while waiting for other transactions, because one of them may be changing it.
 
         Raises DeadlineExceededError if the catalogue has changed meanwhile, unless the statement has moved with it.

@@ -189,9 +189,7 @@ class _Frame(Frame):
         rows = await collect(plan.produce, Run(self.execution, values, cast(Reader, None), computation.work), wanted)
         return Result(f"SELECT {len(rows)}", columns=plan.columns, rows=rows, row_count=len(rows))
 
-    async def parts(
-        self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False
-    ) -> AsyncGenerator[Result, None]:
+    async def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result]:
         yield await self.run(statement, parameters)
 
     def are_light(self, parameters: Sequence[Parameter], result: SqlType) -> bool:

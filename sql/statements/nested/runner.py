@@ -170,9 +170,7 @@ class NestedFrame(Frame, kw_only=True):
         await self._run(statement.parsed, runs[0], run)
         return found
 
-    async def parts(
-        self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False
-    ) -> AsyncGenerator[Result, None]:
+    async def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result]:
         """See `Frame.parts`."""
         may_commit = self.nesting.control is not None and not self.nesting.atomic
         first_count, count = (1, 1) if may_commit else LOOP_ROWS

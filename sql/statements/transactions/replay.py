@@ -173,7 +173,7 @@ class Replayer:
         except SqlError as error:
             transaction.txn.rollback_to(mark)
             is_equal = failure_of(error) == step.outcome.failure and not step.outcome.batches
-        except (PortError, CorruptionError, OtherCallsError):
+        except PortError, CorruptionError, OtherCallsError:
             return False
         finally:
             with trio.CancelScope(shield=True):

@@ -190,7 +190,7 @@ class SessionTransactions:
                 return None
             await self.commit(session)
             return result
-        except (UnknownOutcomeError, CannotConnectNowError):
+        except UnknownOutcomeError, CannotConnectNowError:
             raise
         except SqlError:
             return None

@@ -42,7 +42,7 @@ class ExclusionEntries(InvertedEntries):
         found: set[tuple[bytes, ...]] = {(entry, b"") for entry in self._stored(row)}
         return found if (claim := self.rule.claim(row)) is None else found.union(self.rule.entries(claim))
 
-    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
+    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch]:
         """See `IndexEntries`.  The entries of a row come in no order."""
         made, counts, first = list[tuple[bytes, ...]](), list[int](), 0
         for begin in range(0, rows.num_rows, SLICE_ROWS_MAX):

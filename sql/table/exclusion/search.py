@@ -122,7 +122,7 @@ class _List:
         return self._new if is_left else found
 
 
-async def _suspects(rule: ExclusionRule, new: NewRows | None, txn: Transaction) -> AsyncGenerator[list[bytes], None]:
+async def _suspects(rule: ExclusionRule, new: NewRows | None, txn: Transaction) -> AsyncGenerator[list[bytes]]:
     groups: list[tuple[bytes | None, Iterable[bytes] | None]] = [(None, None)]
     if new is not None and new.groups is not None:
         groups = [(group, new.groups[group] if new.has_keys else None) for group in sorted(new.groups)]

@@ -11,7 +11,7 @@ Invariants:
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 import pyarrow as pa
@@ -28,8 +28,6 @@ from dsdb.storage.errors import ValueRangeError
 
 TREES_MAX = 256
 """Trees in the cache."""
-
-T = TypeVar("T")
 
 
 class Families(Protocol):
@@ -82,7 +80,7 @@ class PartitionTree:
         self._places: dict[int, list[int]] = {}
         self._memos: dict[object, Any] = {}
 
-    def memo(self, compute: "Callable[[PartitionTree], T]") -> T:
+    def memo[T](self, compute: "Callable[[PartitionTree], T]") -> T:
         """Return what a function says about the tree.  It is called once, so that binding a statement need not visit every partition."""
         if compute not in self._memos:
             self._memos[compute] = compute(self)

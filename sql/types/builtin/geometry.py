@@ -30,7 +30,7 @@ POINT = SqlType(TypeName.POINT)
 _NUMBER = deferrable_pattern(r"[^\s,()<>{}\[\]]+", re.ASCII)
 _WITHOUT_BLANKS = str.maketrans("", "", BLANKS)
 _PAIR = r"(?:\(n,n\)|n,n)"
-_TWO, _MANY = f"{_PAIR},?{_PAIR},?", f"{_PAIR}(?:,{_PAIR}|(?!))*+"
+_TWO, _MANY = f"{_PAIR},?{_PAIR},?", f"{_PAIR}(?:,{_PAIR})*+"
 """Parts of the patterns for texts, in which `n` stands for each number."""
 _SEGMENT = rf"{_TWO}|\({_TWO}\)|\[{_TWO}[\])]"
 
@@ -85,7 +85,7 @@ class GeometricType(TypeDefinition):
         try:
             numbers: list[Any] = [DOUBLE.definition.parse(word, DOUBLE) for word in _NUMBER.findall(text)]
             return _checked(self._make(numbers, "[" not in form))
-        except (InvalidTextError, ValueError):
+        except InvalidTextError, ValueError:
             raise invalid_text(text, type_) from None
 
     def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:

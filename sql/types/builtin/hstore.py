@@ -25,9 +25,9 @@ Pairs: TypeAlias = dict[str, str | None]
 
 # The patterns are texts, which `re` compiles at their first use, so that they cost nothing when a node starts.
 _BLANKS = " \t\n\r\f"
-_QUOTED = r'"(?:[^"\\]++|\\.|(?!))*+"'
-_KEY = rf'{_QUOTED}|(?!")(?:[^=\\{_BLANKS}]|\\.|(?!))++'
-_VALUE = rf'{_QUOTED}|(?!"),?+(?:[^,\\{_BLANKS}]|\\.|(?!))++|,'
+_QUOTED = r'"(?:[^"\\]++|\\.)*+"'
+_KEY = rf'{_QUOTED}|(?!")(?:[^=\\{_BLANKS}]|\\.)++'
+_VALUE = rf'{_QUOTED}|(?!"),?+(?:[^,\\{_BLANKS}]|\\.)++|,'
 _WRITTEN_PAIR = rf"(?s)[{_BLANKS}]*+({_KEY})[{_BLANKS}]*+=>[{_BLANKS}]*+({_VALUE})[{_BLANKS}]*+(?:,|\Z)"
 _STORED_PAIR = rf"(?s)({_QUOTED})=>({_QUOTED}|NULL)"
 _LENGTH = struct.Struct(">i")

@@ -12,7 +12,7 @@ Not here: functions and operators (`dsdb.sql.functions.extensions.ltree`).
 import functools
 import re
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NameTooLongError, ProgramLimitError, SqlSyntaxError
 from dsdb.sql.text.characters import WORD_BLANKS
@@ -30,8 +30,6 @@ _VERSION = b"\x01"
 """First byte of the binary forms, before the text."""
 _FLAGS = "%@*"
 _PRECEDENCE = {"(": 0, "|": 1, "&": 2, "!": 3}
-
-T = TypeVar("T")
 
 
 class Word(NamedTuple):
@@ -117,7 +115,7 @@ def terms_of(text: str) -> tuple[Word | str, ...]:
     return postfix_terms(text, WORD_BLANKS, lambda token: _word(token, "ltxtquery", text), lambda: _syntax_error("ltxtquery", text))
 
 
-def postfix_terms(text: str, blanks: str, operand: Callable[[str], T], error: Callable[[], SqlSyntaxError]) -> tuple[T | str, ...]:
+def postfix_terms[T](text: str, blanks: str, operand: Callable[[str], T], error: Callable[[], SqlSyntaxError]) -> tuple[T | str, ...]:
     """Parse a condition with `!`, `&`, `|` and parentheses.  operand: reads any other token, and returns no str."""
     terms, waiting, wants_operand = list[T | str](), ["("], True
     for token in [*re.findall(f"[!&|()]|[^{blanks}!&|()]+", text), ")"]:

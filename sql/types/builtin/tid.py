@@ -44,7 +44,7 @@ class _Tid(TypeDefinition):
 def _packed(value: str) -> bytes:
     try:
         return _BINARY.pack(*map(int, value[1:-1].split(",")))
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         raise FeatureNotSupportedError("this ctid is too large for the binary format", hint="Select ctid::text.") from None
 
 

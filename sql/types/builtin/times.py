@@ -348,7 +348,7 @@ def _moment_reader(definition: TypeDefinition, infinity: int) -> Callable[[bytes
 def _load_date(value: int) -> datetime.date:
     try:
         return datetime.date.fromordinal(value + _EPOCH_ORDINAL)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise _out_of_range("date", format_date(value)) from None
 
 

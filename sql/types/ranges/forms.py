@@ -31,11 +31,11 @@ _VALUES_CACHED_MAX = 256
 """For each type.  One operand of most operators is the same for all rows."""
 _USUAL = deferrable_pattern(r'[(\[](?:"([^"\\]*)"|([^"\\,)\]]+))?,(?:"([^"\\]*)"|([^"\\,)\]]+))?[)\]]')
 """Matches a range without escapes."""
-_BOUND = deferrable_pattern(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
-_ESCAPES = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
+_BOUND = deferrable_pattern(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.)*+")*+', re.DOTALL)
+_ESCAPES = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|"")*+)"', re.DOTALL)
 _QUOTED_ESCAPES = re.compile(r'[\\"](.)', re.DOTALL)
 _ITEM = deferrable_pattern(
-    rf'[{BLANKS}]*+(empty|[(\[](?:[^)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+[)\]])[{BLANKS}]*+', re.DOTALL | re.IGNORECASE | re.ASCII
+    rf'[{BLANKS}]*+(empty|[(\[](?:[^)\]"\\]++|\\.|"(?:[^"\\]++|\\.)*+")*+[)\]])[{BLANKS}]*+', re.DOTALL | re.IGNORECASE | re.ASCII
 )
 _IS_EMPTY, _HAS_LOWER, _HAS_UPPER, _NO_LOWER, _NO_UPPER = 1, 2, 4, 8, 16
 """The flags of the binary form."""

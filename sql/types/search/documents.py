@@ -25,15 +25,15 @@ DOCUMENT_BYTES_MAX = 1_048_575
 WEIGHTS = "DCBA"
 _SUFFIXES = ("", "C", "B", "A")
 _WEIGHT_SHIFT = 14
-QUOTED = r"'(?P<quoted>(?:[^'\\]|''|\\.|(?!))++)'"
+QUOTED = r"'(?P<quoted>(?:[^'\\]|''|\\.)++)'"
 """Matches a lexeme in quotes."""
 _ENTRY = deferrable_pattern(
-    rf"[{WORD_BLANKS}]*(?:{QUOTED}|(?P<bare>(?:[^{WORD_BLANKS}'\\]|\\.)(?:[^{WORD_BLANKS}:\\]|\\.|(?!))*+))"
+    rf"[{WORD_BLANKS}]*(?:{QUOTED}|(?P<bare>(?:[^{WORD_BLANKS}'\\]|\\.)(?:[^{WORD_BLANKS}:\\]|\\.)*+))"
     rf"(?::(?P<places>[^{WORD_BLANKS}]*))?",
     re.DOTALL,
 )
 _PLACE = deferrable_pattern(r"([0-9]++)[0-9dD]*+(?:([a-cA-C*])[0-9]*+)?")
-_CANONICAL_ENTRY = deferrable_pattern(r"'((?:[^']|''|(?!))++)'(?::([^ ]+))?")
+_CANONICAL_ENTRY = deferrable_pattern(r"'((?:[^']|'')++)'(?::([^ ]+))?")
 
 
 def quoted_lexeme(lexeme: str) -> str:

@@ -26,7 +26,7 @@ _Token: TypeAlias = Term | tuple[str, int]
 _ENDS = f"{WORD_BLANKS}!&|()<"
 """The characters that end an operand."""
 _OPERAND = deferrable_pattern(
-    rf"[{WORD_BLANKS}]*(?:(?P<sign>[!(])|(?:{QUOTED}|(?P<bare>(?:[^'\\:{_ENDS}]|\\.)(?:[^\\:{_ENDS}]|\\.|(?!))*+))"
+    rf"[{WORD_BLANKS}]*(?:(?P<sign>[!(])|(?:{QUOTED}|(?P<bare>(?:[^'\\:{_ENDS}]|\\.)(?:[^\\:{_ENDS}]|\\.)*+))"
     r"(?::(?P<marks>[a-dA-D*]*))?)",
     re.DOTALL,
 )

@@ -6,12 +6,10 @@ Readers of text know no statement, so they refuse these words.  A caller that ha
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.times.time_zone import TimeZone
-
-T = TypeVar("T")
 
 _clock: ContextVar[tuple[int, TimeZone] | None] = ContextVar("clock of texts", default=None)
 
@@ -20,7 +18,7 @@ class ClockWordError(FeatureNotSupportedError):
     """A text has a word that needs the time, and is read without it."""
 
 
-def read_by_clock(now: int, zone: TimeZone, read: Callable[..., T], *arguments: Any) -> T:
+def read_by_clock[T](now: int, zone: TimeZone, read: Callable[..., T], *arguments: Any) -> T:
     """Call a function that reads texts.  now: the value of now(); zone: the session's."""
     token = _clock.set((now, zone))
     try:

@@ -16,7 +16,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, starmap
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 import msgspec
 import numpy as np
@@ -63,8 +63,6 @@ _HISTORY_ROW_BYTES = 100
 """Memory of a version in a decoded history, besides its bytes."""
 ROW_OBJECTS, _PAGE_OBJECTS = 3, 10
 """Python objects of a cached row, and those of a row page besides its rows."""
-
-T = TypeVar("T")
 
 
 class RunPages(msgspec.Struct, gc=False):
@@ -148,7 +146,7 @@ class Blocks:
     def _cached(self, entry: BlockEntry, name: Hashable) -> Any:
         return None if self._cache is None else self._cache.part(entry, name)
 
-    def _kept(self, entry: BlockEntry, name: Hashable, part: T, size_bytes: int) -> T:
+    def _kept[T](self, entry: BlockEntry, name: Hashable, part: T, size_bytes: int) -> T:
         if self._cache is not None:
             self._cache.keep_part(entry, name, part, size_bytes)
         return part

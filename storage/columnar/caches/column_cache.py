@@ -20,7 +20,7 @@ import weakref
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from itertools import islice
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
@@ -54,7 +54,6 @@ _ROW_BYTES = 300
 _ROWS_MEASURED = 32
 """Rows by which the size of a merged delta is estimated."""
 
-T = TypeVar("T")
 BlockIdentity = tuple[bytes, int, int]
 """The last key, the generation and `rows_crc` of a block or a run."""
 
@@ -359,7 +358,7 @@ def merged_bytes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:
     return (sum(map(len, keys[::step])) + sum(map(len, filter(None, values[::step])))) * step + len(keys) * _ROW_BYTES
 
 
-class _Entry(Generic[T]):
+class _Entry[T]:
     __slots__ = ("made_of", "objects", "seen", "size_bytes", "value")
 
     def __init__(self, value: T, size_bytes: int, made_of: Sequence[Hashable], objects: int) -> None:
@@ -371,7 +370,7 @@ class _Entry(Generic[T]):
         """How many values had been inserted at the last hit."""
 
 
-class LruCache(Generic[T]):
+class LruCache[T]:
     """Values by key, for one thread.
 
         a value ── made of ─▶ other values, whose memory it holds too: it goes before them, and is dropped once one of them has gone

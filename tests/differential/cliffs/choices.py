@@ -7,9 +7,6 @@ cliff cannot do without are its kind.
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Choices:
@@ -40,7 +37,7 @@ class Choices:
         """Choose among equally simple options.  Removing another option does not change the choice (rendezvous hashing)."""
         return max([key for key in weights if weights[key]], key=lambda key: self.share(f"{name}={key}") ** (1 / weights[key]))
 
-    def one_of(self, name: str, options: Sequence[T]) -> T:
+    def one_of[T](self, name: str, options: Sequence[T]) -> T:
         """Choose among equally simple and equally likely options."""
         return max(options, key=lambda option: self.share(f"{name}={option}"))
 

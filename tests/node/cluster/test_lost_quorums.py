@@ -107,7 +107,7 @@ def test_a_survivor_has_all_writes_acknowledged_before_the_reported_time() -> No
                 try:
                     acknowledged[key] = await txn.commit()
                     await trio.sleep(0.05)
-                except (PortError, SqlError):
+                except PortError, SqlError:
                     return
 
         async with trio.open_nursery() as writers:

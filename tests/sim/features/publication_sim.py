@@ -196,7 +196,7 @@ class PublicationSimulation(Simulation):
                 except RefusedError as error:
                     if error.args[0] not in EXPECTED:
                         raise Violation(f"the stream has ended with {error}") from error
-                except (OSError, trio.BrokenResourceError):
+                except OSError, trio.BrokenResourceError:
                     pass
             if connection is not None:
                 await trio.aclose_forcefully(connection.stream)

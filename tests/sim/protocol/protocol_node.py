@@ -207,7 +207,7 @@ class SimNode:
                 if self._splitter is not None:
                     await self.nursery.start(self._splitter.run)
                 task_status.started()
-        except* (HostDied, StorageError):
+        except* HostDied, StorageError:
             # Only a killed process may see these errors.
             if not self.is_dead:
                 raise
@@ -254,7 +254,7 @@ class SimNode:
         try:
             threshold = Timestamp(await self.oracle.fresh() - from_milliseconds(int(age_s * 1000)))
             await self.store.serve(CollectGarbageRequest(desc.range_id, max(threshold, Timestamp(1))))
-        except (KvError, HostDied):
+        except KvError, HostDied:
             pass
 
     def campaign(self) -> None:

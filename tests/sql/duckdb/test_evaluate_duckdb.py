@@ -177,7 +177,7 @@ def check(duckdb_connection: duckdb.DuckDBPyConnection, overload: Overload, valu
     try:
         bound = make_call(overload.name, nodes, None)
         text = render(bound)
-    except (FeatureNotSupportedError, InvalidParameterError):
+    except FeatureNotSupportedError, InvalidParameterError:
         return
     assert is_evaluable(bound)
     result = bound.type

@@ -107,7 +107,7 @@ def test_concurrent_writers_leave_a_deferrable_key_unique(connection: Connection
                     own.execute("INSERT INTO plain VALUES (?, ?)", [100 * number + value, value])
                     own.execute("COMMIT")
                     commits += 1
-                except (dsdb.IntegrityError, dsdb.OperationalError):
+                except dsdb.IntegrityError, dsdb.OperationalError:
                     own.execute("ROLLBACK")
         return commits
 

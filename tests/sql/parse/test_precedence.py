@@ -34,7 +34,7 @@ def test_pairs_of_operators_are_grouped_as_in_postgres() -> None:
             continue  # PostgreSQL reads + before a quoted number as a double; the parser drops the sign
         try:
             found = evaluated(expression)
-        except (DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError):
+        except DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError:
             refused.append(expression)
             continue
         except Exception as error:

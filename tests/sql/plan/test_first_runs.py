@@ -14,11 +14,11 @@ TABLES = """
 """
 JOIN = "SELECT c.name, o.total, l.item FROM customer c JOIN orders o ON o.customer_id = c.id JOIN line l ON l.order_id = o.id"
 BUDGETS = {
-    "SELECT name FROM customer WHERE id = 7": 19_038,
-    "SELECT id, total FROM orders WHERE customer_id = 7": 25_932,
-    "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 31_211,
-    f"{JOIN} WHERE o.id = 7": 77_559,
-    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 96_654,
+    "SELECT name FROM customer WHERE id = 7": 19_509,
+    "SELECT id, total FROM orders WHERE customer_id = 7": 26_214,
+    "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 32_300,
+    f"{JOIN} WHERE o.id = 7": 78_539,
+    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 97_677,
 }
 COUNTED = ("dsdb_sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
 

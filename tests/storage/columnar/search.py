@@ -35,7 +35,7 @@ def main(minutes: float, first: int) -> None:
     while seed == first or time.monotonic() < end:
         try:
             run_seed(seed)
-        except (Exception, pytest.fail.Exception):
+        except Exception, pytest.fail.Exception:
             findings += 1
             click.echo(f"{traceback.format_exc()}    python -m tests.storage.columnar.search --minutes 0 --seed {seed}")
         seed += 1

@@ -191,7 +191,6 @@ def test_hot_rows_stay_in_a_full_cache_that_the_garbage_collector_does_not_visit
     assert 70 < len(table.row_cache) < 90
     for entries in (table.row_cache._recent, table.row_cache._older):
         assert not any(map(gc.is_tracked, entries.values()))
-        assert not gc.is_tracked(entries) or gc.is_tracked({}), "since Python 3.14 all dictionaries are tracked"
 
 
 def test_the_rows_of_dropped_tables_leave_and_writes_meanwhile_are_followed(monkeypatch):

@@ -63,7 +63,7 @@ class Meddler:
         call = len(self.firsts)
         carried = self.change(call, [chunk async for chunk in chunks])
 
-        async def stream() -> AsyncGenerator[bytes, None]:
+        async def stream() -> AsyncGenerator[bytes]:
             for chunk in carried:
                 self.sent += 1
                 yield chunk

@@ -14,7 +14,7 @@ Invariants:
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from functools import cache, partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import pyarrow as pa
 import trio
@@ -46,7 +46,6 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import arrow_type
 from dsdb.storage.keys import Span
 
-T = TypeVar("T")
 CONFLICTS_MAX = 100
 """Conflicts of one chunk with other transactions, after which the change fails."""
 UNAVAILABLE_S = 60.0
@@ -68,7 +67,7 @@ class ChunkRunner(Protocol):
     note: Callable[[int], None]
     """Counts rows that were read, for SHOW JOBS."""
 
-    async def run(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def run[T](self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with a transaction that commits after it.  It may be called several times.  Raises what it raises, PortError."""
 
     def reader(self) -> Transaction:
@@ -93,7 +92,7 @@ class TxnBlockChunks:
         """Return the transaction."""
         return self._execution.txn
 
-    async def run(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def run[T](self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with the transaction."""
         found = await chunk(self._execution.txn)
         if self._execution.txn.is_full:
@@ -124,7 +123,7 @@ class OnlineChunks:
         """Return a new transaction."""
         return self._services.begin()
 
-    async def run(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def run[T](self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with a new transaction, and commit.  Raises ChangeGoneError."""
         give_up_at = trio.current_time() + UNAVAILABLE_S
         conflicts = failures = 0
@@ -138,14 +137,14 @@ class OnlineChunks:
                     raise
                 if isinstance(error, DeadlineExceededError):
                     await self._services.catalogs.renew()
-            except (RangeUnavailableError, AmbiguousCommitError):
+            except RangeUnavailableError, AmbiguousCommitError:
                 # A chunk can be repeated, whether or not it has committed.
                 failures += 1
                 if trio.current_time() > give_up_at:
                     raise
             await trio.sleep(min(PAUSE_S * conflicts + PAUSE_MAX_S * failures, PAUSE_MAX_S))
 
-    async def _attempt(self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def _attempt[T](self, chunk: Callable[[Transaction], Awaitable[T]]) -> T:
         catalogs = self._services.catalogs
         catalog = await catalogs.acquire()
         txn = self._services.begin()
@@ -169,7 +168,7 @@ def positions_in(table: TableDescriptor, expressions: Iterable[str]) -> list[int
     return [at for at, column in enumerate(table.columns) if reads_row or column.name in names]
 
 
-async def ranges_of(rows: TableRows, services: Services, runner: ChunkRunner) -> AsyncGenerator[tuple[Span, Transaction], None]:
+async def ranges_of(rows: TableRows, services: Services, runner: ChunkRunner) -> AsyncGenerator[tuple[Span, Transaction]]:
     """Yield the table's span in each range, and the transaction that is to read it."""
     for info in await services.cluster.ranges(rows.span):
         yield Span(max(info.start_key, rows.span.start), min(info.end_key, rows.span.end)), runner.reader()
@@ -184,7 +183,7 @@ async def read_span(
     *,
     ordered: bool = False,
     carried: frozenset[int] = frozenset(),
-) -> AsyncGenerator[pa.RecordBatch, None]:
+) -> AsyncGenerator[pa.RecordBatch]:
     """Yield the rows of a span with all columns of the table.  Columns at other positions than the given ones may be NULL."""
     read = sorted(set(positions)) or [0]
     scan = rows.scan(read, [f"c{at}" for at in read], spans=(span,), carried=carried)
@@ -198,9 +197,7 @@ async def read_span(
             yield pa.record_batch({name: found[name] if name in found else nulls(type_) for name, type_ in columns.items()})
 
 
-async def read_rows(
-    rows: TableRows, positions: Collection[int], services: Services, runner: ChunkRunner
-) -> AsyncGenerator[pa.RecordBatch, None]:
+async def read_rows(rows: TableRows, positions: Collection[int], services: Services, runner: ChunkRunner) -> AsyncGenerator[pa.RecordBatch]:
     """Yield what `read_span` yields, for the whole table."""
     async with aclosing(ranges_of(rows, services, runner)) as ranges:
         async for span, txn in ranges:
@@ -237,7 +234,7 @@ class ChunkSize:
         self.rows, self._is_tried = min(self.rows + self.rows // 4, self._rows_max), False
 
 
-async def in_thread(txn: Transaction, rows: TableRows, work: Callable[[], T]) -> T:
+async def in_thread[T](txn: Transaction, rows: TableRows, work: Callable[[], T]) -> T:
     """Call a function in the worker thread of bulk writes, if there is one."""
     writer = txn.block_writer(rows.layout)
     return work() if writer is None else await writer.run_in_thread(work)

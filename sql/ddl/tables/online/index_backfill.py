@@ -66,9 +66,7 @@ async def load_index(target: WriteTarget, index_id: int, binder: StatementBinder
         raise temporary_file_error("for sorting rows", error) from error
 
 
-async def _sorted_entries(
-    entries: IndexEntries, target: WriteTarget, services: Services, runner: ChunkRunner
-) -> AsyncGenerator[Ordered, None]:
+async def _sorted_entries(entries: IndexEntries, target: WriteTarget, services: Services, runner: ChunkRunner) -> AsyncGenerator[Ordered]:
     """Yield the entries of all rows in key order, some at a time, after all have been read."""
     rows, txn, is_online = entries.rows, runner.reader(), not runner.is_txn_block
     gathered, count, runs = list[pa.RecordBatch](), 0, None
@@ -98,12 +96,12 @@ async def _sorted_entries(
 
 def read_entries(
     entries: IndexEntries, target: WriteTarget, span: Span, services: Services, txn: Transaction
-) -> AsyncGenerator[pa.RecordBatch, None]:
+) -> AsyncGenerator[pa.RecordBatch]:
     """Yield the entries that the rows of a span should have."""
     return _entries_of(entries, read_span(target.rows, entries.inputs, span, services, txn))
 
 
-async def _entries_of(entries: IndexEntries, batches: AsyncGenerator[pa.RecordBatch, None]) -> AsyncGenerator[pa.RecordBatch, None]:
+async def _entries_of(entries: IndexEntries, batches: AsyncGenerator[pa.RecordBatch]) -> AsyncGenerator[pa.RecordBatch]:
     async with aclosing(batches):
         async for rows in batches:
             async with aclosing(entries.batches(rows)) as made:

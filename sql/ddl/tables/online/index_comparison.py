@@ -84,7 +84,7 @@ class _Comparison:
         chosen = frozenset(buckets.tolist())
         return _differences(self._entries.rows, await _listed(self._computed(), chosen), await _listed(self._stored(), chosen))
 
-    async def _computed(self) -> AsyncGenerator[_Page, None]:
+    async def _computed(self) -> AsyncGenerator[_Page]:
         """Yield the entries that the rows should have."""
         rows = self._entries.rows
         async with aclosing(read_entries(self._entries, self._target, self._target.rows.span, self._services, self._txn)) as batches:
@@ -95,7 +95,7 @@ class _Comparison:
                     yield page
                     await turn()
 
-    async def _stored(self) -> AsyncGenerator[_Page, None]:
+    async def _stored(self) -> AsyncGenerator[_Page]:
         """Yield the entries of the index."""
         rows = self._entries.rows
         has_rows = any((column.type.element or column.type).is_row for column in rows.table.columns)
@@ -106,7 +106,7 @@ class _Comparison:
                 yield [rows.prefix + key for key, _ in page], values
 
 
-async def _sums(pages: AsyncGenerator[_Page, None]) -> _Numbers:
+async def _sums(pages: AsyncGenerator[_Page]) -> _Numbers:
     """Return the number of entries in each bucket, and the sum of their hashes."""
     sums = np.zeros((2, BUCKETS), np.uint64)
     async with aclosing(pages):
@@ -117,7 +117,7 @@ async def _sums(pages: AsyncGenerator[_Page, None]) -> _Numbers:
     return sums
 
 
-async def _listed(pages: AsyncGenerator[_Page, None], chosen: frozenset[int]) -> list[_Entry]:
+async def _listed(pages: AsyncGenerator[_Page], chosen: frozenset[int]) -> list[_Entry]:
     """Return the entries in some buckets."""
     found: list[_Entry] = []
     async with aclosing(pages):

@@ -20,7 +20,6 @@ from contextlib import aclosing, suppress
 from functools import partial
 from itertools import chain, groupby
 from operator import itemgetter
-from typing import TypeVar
 
 import numpy as np
 import numpy.typing as npt
@@ -50,7 +49,6 @@ from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import arrow_type
 from dsdb.storage.timestamp import Timestamp
 
-T = TypeVar("T")
 BUCKETS = 262_144
 LISTED_BUCKETS_MAX = 65_536
 LISTED_ROWS_MAX = 500_000
@@ -66,7 +64,6 @@ REPEATS_MAX = 3
 """Rounds that may find the same differences as the one before."""
 _HASHED = {Kind.INT: "CAST({} AS BIGINT)", **dict.fromkeys((Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.UUID), "{}")}
 """Other values are hashed as texts, because DuckDB's hash of them depends on their width, or ignores their spelling."""
-U = TypeVar("U")
 
 
 async def correct_index(
@@ -181,7 +178,7 @@ class _Correction:
 
     async def _query(
         self, query: str, txn: Transaction, *, is_stored: bool, listed: pa.Table | None = None
-    ) -> AsyncGenerator[pa.RecordBatch, None]:
+    ) -> AsyncGenerator[pa.RecordBatch]:
         """Run a query over portions of the stored entries, or of those that the rows should have.
 
         listed: a small table that the query also reads; None: it aggregates.
@@ -255,7 +252,7 @@ class _Correction:
         return dict(zip(keys, made))
 
 
-async def _each(function: Callable[[T], U], items: Sequence[T]) -> list[U]:
+async def _each[T, U](function: Callable[[T], U], items: Sequence[T]) -> list[U]:
     """Call a function with each item, and let other tasks run in between."""
     found: list[U] = []
     for part in slices(items, 1):

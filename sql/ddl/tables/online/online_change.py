@@ -373,7 +373,7 @@ class OnlineChange:
             await job.run(database.name, self._services)
         except (PortError, CorruptionError) as error:
             raise to_sql_error(error, catalog, Access(catalog, ROOT.name, ROOT)) from error
-        except (SqlError, ChangeGoneError):
+        except SqlError, ChangeGoneError:
             raise
         except Exception as error:  # the root of a job's work: a bug undoes the change
             raise self._as_failure(error) from error

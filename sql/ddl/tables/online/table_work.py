@@ -198,7 +198,7 @@ class TableWork:
                 if batch.column(position).null_count:
                     raise error
 
-    async def _batches(self, positions: Sequence[int]) -> AsyncGenerator[pa.RecordBatch, None]:
+    async def _batches(self, positions: Sequence[int]) -> AsyncGenerator[pa.RecordBatch]:
         """Yield all rows, as `read_rows` does."""
         if self._stored is not None:
             self._runner.note(len(self._stored))

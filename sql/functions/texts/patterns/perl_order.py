@@ -105,7 +105,7 @@ class _Proof:
         try:
             self._border = self._add(None, [self._build(rest, 0)])
             return self._search(self._build(part, self._border))
-        except (_UnprovenError, RecursionError):
+        except _UnprovenError, RecursionError:
             return False
 
     def _add(self, test: Chars | Anchor | None, following: list[int]) -> int:

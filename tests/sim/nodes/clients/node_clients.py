@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 import trio
@@ -38,8 +38,6 @@ from tests.sim.nodes.clients.replay_clients import TICKETS, TicketClients
 from tests.sim.nodes.clients.schema_clients import SCHEMA, SchemaClients
 from tests.sim.nodes.clients.sequence_clients import NUMBERS, SequenceClients
 from tests.sim.nodes.clients.sql_clients import TABLES, SqlClients, only_row
-
-T = TypeVar("T")
 
 CLIENTS = 3
 KINDS = ("insert", "count", "append", *TABLES)
@@ -270,7 +268,7 @@ class Clients:
         limit_s = 2 * STATEMENT_S if text.startswith("INSERT") else STATEMENT_S
         return await self._on_some_host(lambda node: execute(node, text), limit_s, text)
 
-    async def _on_some_host(self, act: Callable[[Node], Awaitable[T]], limit_s: float | None, name: str = "a transaction") -> T:
+    async def _on_some_host[T](self, act: Callable[[Node], Awaitable[T]], limit_s: float | None, name: str = "a transaction") -> T:
         """Run a request on a random host.  Raises UnknownOutcome if it may have taken effect, else the error of the request.
 
         limit_s: time limit, after which the run fails.  None: no limit but HANGS_S.
@@ -351,7 +349,7 @@ async def _flush(txn: Transaction, events: Counter[str]) -> None:
     """Flush, or else roll back: other writers wait for the intents of a transaction as long as it is open."""
     try:
         await txn.flush()
-    except (PortError, SqlError):
+    except PortError, SqlError:
         events["flush failed"] += 1
         txn.give_up()
         raise

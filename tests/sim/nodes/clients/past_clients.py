@@ -143,6 +143,6 @@ async def _patiently(node: Node, text: str, ts: Timestamp) -> list[tuple[Any, ..
     for _ in range(100):
         try:
             return await read_past(node, text, ts)
-        except (SqlError, PortError):
+        except SqlError, PortError:
             await trio.sleep(0.1)
     raise Violation(f"{text} at {ts} still fails when the faults are over")

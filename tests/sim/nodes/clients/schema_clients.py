@@ -412,7 +412,7 @@ class SchemaClients:
             # Statements wait for the end of a barrier, so they do not use this version of the table.
             if described is not None and described.table_id not in catalog.barriers:
                 await check_indexes(txn, table, catalog)
-        except (Violation, UnknownLayoutError):
+        except Violation, UnknownLayoutError:
             # Once the lease has expired, others may use any version.
             if await txn.read_timestamp() <= catalog.lease_expiration:
                 raise
