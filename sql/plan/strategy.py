@@ -47,7 +47,7 @@ LARGE_ROWS_MIN = 1_000_000
 GATHERED_ROWS_MAX = 50_000
 """Gathering the tables of a query costs less than a graph, if none of them has more rows."""
 GATHERED_SHARE_MAX = 0.5
-"""A graph gains nothing over local replicas if one node gets more than this share of the rows in the end."""
+"""A graph gains nothing over local replicas, or on a single node, if one node gets more than this share of the rows in the end."""
 EARLY_GROUPS_ROWS_MIN = 500_000
 """One node groups fewer rows in about the time that it takes to estimate and plan early groups."""
 SLICED_ROWS_MIN = 16_384
@@ -186,7 +186,8 @@ class Strategist(msgspec.Struct, frozen=True):
             least = Thresholds(0, 0) if is_forced else Thresholds()
             request = GraphRequest(printed, calls, self.parameters, known, workers, self.memory_bytes, least, is_narrow, self.statistics_of)
             memo.planned, memo.planned_for = await run_in_thread(plan_graph, request), wanted
-        if (planned := memo.planned) is None or (is_local and not is_forced and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read)):
+        must_reduce = (is_local or len(workers.nodes) == 1) and not is_forced
+        if (planned := memo.planned) is None or (must_reduce and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read)):
             return None
         printed = msgspec.structs.replace(plan, gateway=planned.gateway, leaves=(), edges=(), texts={}, memos={})
         return RunGraph(plan=plan, graph=planned.graph, workers=workers, printed=printed)

@@ -16,7 +16,7 @@ from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.exchanges.sizes import Sizes
 from dsdb.sql.plan.strategy import Distribute
-from dsdb.sql.ports.stage_graph import ExchangeKind
+from dsdb.sql.ports.stage_graph import ExchangeKind, Workers
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableError
 from dsdb.sql.rows.result_columns import arrow_schema
@@ -156,6 +156,22 @@ def test_a_join_is_distributed_if_its_tables_are_too_large_to_be_scanned_here(mo
             monkeypatch.setattr(session.runner, "read_local", refuse)
             assert await session.query(JOINED) == expected
             assert (len(session.runner.stages), len(session.runner.graphs)) == (0, 1)
+
+    trio.run(main)
+
+
+def test_a_single_node_runs_no_graph_that_would_pass_all_rows_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def one_worker(*_: object) -> Workers:
+        return Workers((1,), frozenset())
+
+    async def main() -> None:
+        async with SelectSession() as session:
+            monkeypatch.setattr(session.runner, "seen_rows", lambda _: strategy.LARGE_ROWS_MIN)
+            monkeypatch.setattr(session.runner, "workers", one_worker)
+            await session.query("WITH w AS MATERIALIZED (SELECT * FROM orders) SELECT * FROM w UNION ALL SELECT * FROM w ORDER BY 1")
+            assert not session.runner.graphs
+            await session.query(JOINED)
+            assert len(session.runner.graphs) == 1
 
     trio.run(main)
 
