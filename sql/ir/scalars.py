@@ -139,6 +139,8 @@ class Constant(Scalar, frozen=True, eq=False):
     """Unless None, the literal is read in the default formats.  True if it takes the session's time zone nevertheless."""
     is_empty_array: bool = False
     """Whether it was written as ARRAY[], and so converts to all arrays."""
+    is_of_session: bool = False
+    """Whether it is the value of current_user or the like.  A cast of it fails only for a row that needs the result."""
 
     def signature(self) -> object:
         """Return its parameter or its spelling, because 1.5 is not 1.50, nor 0.0 the same as -0.0."""

@@ -5,12 +5,15 @@ A parameter, a quoted literal and a NULL have the type UNKNOWN until their conte
 Invariants:
 - `coerce` returns a node of the target type.  If that is DECIMAL without precision, the node can be a DECIMAL of any precision.
 - Constants are converted during binding, exactly.  DuckDB never parses their text.
+- Only a cast that fails for a value of the session, such as current_user, stays a cast.  As in PostgreSQL, it fails when a row needs it.
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
+
+from msgspec.structs import replace
 
 from dsdb.sql.bind.literal_parameters import converted
 from dsdb.sql.bind.scalars.collations import collation_of_type, common_collation, has_collation, is_explicit
@@ -65,6 +68,9 @@ from dsdb.sql.types.sql_type import (
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.times.clock import ClockWordError
+
+_DATA_EXCEPTION = "22"
+"""The class of the SQLSTATEs of wrong values."""
 
 
 def is_unknown(node: Scalar) -> bool:
@@ -280,15 +286,17 @@ def _cast(node: Scalar, target: SqlType, explicit: bool) -> Scalar:
     if is_literal(node):
         return converted(node, cast_function(source, target, explicit=explicit), target)
     if is_constant(node):
-        value = constant_of(node)
-        if value is None:
+        assert isinstance(node, Constant), node
+        if (value := node.value) is None:
             return constant(None, target)
         function = cast_function(source, target, explicit=explicit)
         try:
             value = value if function is None else function(value)
         except SqlError as error:
+            if node.is_of_session and error.sqlstate.startswith(_DATA_EXCEPTION):
+                return cast_of(node, target, explicit=explicit)
             raise _with_position(error, node) from None
-        return constant(value, target)
+        return replace(constant(value, target), is_of_session=True) if node.is_of_session else constant(value, target)
     if target.has_second_digits:
         code = next(code for code, name in TYPE_CODES.items() if name is target.name)
         arguments = [node, constant(target.scale, INT)]

@@ -303,7 +303,7 @@ def setting(name: str, binder: Binder) -> Scalar:
     values = {"current_schema": "public", **binder.context.settings()}
     if name not in values:
         raise FeatureNotSupportedError(f"{name} cannot be used in {binder.context.clause}")
-    return constant(values[name], NAME if name in _NAMES else TEXT)
+    return msgspec.structs.replace(constant(values[name], NAME if name in _NAMES else TEXT), is_of_session=True)
 
 
 @rule(exp.Collate)
