@@ -28,7 +28,6 @@ LEFT_OUT = {
 """Cases that are not compared, with reasons."""
 LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"over rows: /\(float.*: value for 22012", "NaN / 0: the engine looks at the divisor first"),
-    (r"(over rows|constants): (~|regexp_).*: value for 2201B", "a pattern that is no expression is an error even if every text is NULL"),
     (r"PostgreSQL: .*(float|real|double).*: value for 22003", "arithmetic that underflows gives 0, on every path"),
     (r"PostgreSQL: dsdb_is_schedule\(.* for 42883", "it is dsdb's own"),
     (r"PostgreSQL: @[?@].* for 42883", "a path is a text in dsdb, and has a type of its own in PostgreSQL"),

@@ -11,13 +11,14 @@ import functools
 import hashlib
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 import numpy as np
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.errors import InvalidEscapeError, InvalidParameterError, InvalidTextError, ProgramLimitError, SubstringError
+from dsdb.sql.errors import InvalidEscapeError, InvalidParameterError, InvalidTextError, ProgramLimitError, SqlError, SubstringError
 from dsdb.sql.functions.memory_limits import INLINE_CHARS_MAX, RESULT_CHARS_MAX, check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
@@ -345,19 +346,22 @@ def _define_patterns() -> None:
 def _duckdb_pattern(udf: str, options: Options, call: PrintedCall) -> str:
     """Print a match.  A constant pattern for RE2 is translated now and matched by DuckDB; others use the Python UDF `udf`."""
     text, pattern = call.operands
-    known = literal_of(pattern)
-    if known is None or not (translated := translate(known, options)).is_for_re2:
-        return f"{udf}({text}, {pattern})"
-    return f"regexp_matches({text}, {quoted_text(translated.text)})"
+    # The UDF raises the error of a wrong pattern, if a row needs the value.
+    with suppress(SqlError):
+        if (known := literal_of(pattern)) is not None and (translated := translate(known, options)).is_for_re2:
+            return f"regexp_matches({text}, {quoted_text(translated.text)})"
+    return f"{udf}({text}, {pattern})"
 
 
 def _duckdb_replace(call: PrintedCall) -> str:
     pattern, replacement, letters = [*map(literal_of, call.operands), ""][1:4]
     if pattern is not None and replacement is not None and letters is not None and "\\" not in replacement:
-        options = read_options(letters)
-        translated = translate(pattern, options)
-        if translated.is_plain:
-            return f"regexp_replace({call.operands[0]}, {quoted_text(translated.text)}, {call.operands[2]}, '{'g' * options.is_global}')"
+        # The UDF raises the error of a wrong pattern or option, if a row needs the value.
+        with suppress(SqlError):
+            options = read_options(letters)
+            if (translated := translate(pattern, options)).is_plain:
+                flags = "g" * options.is_global
+                return f"regexp_replace({call.operands[0]}, {quoted_text(translated.text)}, {call.operands[2]}, '{flags}')"
     return f"{_REPLACE_UDFS[len(call.operands) - 3]}({call.listed})"
 
 
