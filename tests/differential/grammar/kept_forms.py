@@ -8,6 +8,8 @@ from collections.abc import Iterator
 
 from dsdb.sql.text.keywords import COLUMN_NAMES, TOLERATED
 
+_ROW = r"\((?:[^()]|" * 5 + r"\([^()]*\)" + r")*\)" * 5
+"""Matches a row of VALUES, with up to five levels of parentheses in it."""
 _FORMS = (
     (r"\bIN \( \)", "IN (NULL)"),
     (r"(?<!ARRAY )\[", "ARRAY ["),
@@ -27,14 +29,14 @@ _FORMS = (
     (r"\bJOIN\b", "CROSS JOIN"),
     (r"\b(FROM|JOIN) \( ((?:[^()]|\([^()]*\))*)\)", r"\1 \2"),
     (r"\bVALUES (?!\()", "SELECT "),
-    (r"\b(FROM|JOIN) (VALUES \(.*?\))(?= AS\b)", r"\1 ( \2 )"),
+    (rf"(\bFROM|\bJOIN|\bUSING|,) (VALUES {_ROW}(?: , {_ROW})*)", r"\1 ( \2 )"),
     (r"\bCROSS JOIN\b", "JOIN"),
     (r"\)(?= (?:[,)]|WHERE|GROUP|ORDER|LIMIT|JOIN|ON|FOR)|$)", ") AS a"),
     (r"(\(|\)|\bAS|\bFOR|\bUNION|\bALL|\bINTERSECT|\bEXCEPT|\bINTO \S+) FROM\b", r"\1 SELECT * FROM"),
     (r"\bFETCH( FIRST| NEXT)?( \d+| \([^()]*\))?( ROWS?)?( ONLY| WITH TIES)?", "LIMIT 1"),
     (r"\bINSERT (?!INTO)", "INSERT INTO "),
     (r"\bVALUES ([^( ]+|\( \))", "VALUES ( 1 )"),
-    (r"\( \) (VALUES|SELECT)\b", r"\1"),
+    (r"\( \) (VALUES|SELECT|OVERRIDING)\b", r"\1"),
     (r"(CREATE [\w ]*?TABLE [^;]*?) ((?:\( )?SELECT)\b", r"\1 AS \2"),
     (r"\bGENERATED AS IDENTITY\b", "GENERATED ALWAYS AS IDENTITY"),
     (r"(\bON (?:DELETE|UPDATE) (?:SET |NO )?\w+) (MATCH \w+)", r"\2 \1"),

@@ -3,11 +3,14 @@
 import zlib
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 import trio
 
 from dsdb.sql.parse.cursor import Cursor
+from tests.differential.grammar.databases import SYNTAX, Theirs
+from tests.differential.grammar.kept_forms import in_postgres_forms
 from tests.differential.grammar.keywords import PLACES, faults_of_names
 from tests.differential.grammar.mutations import SCRIPTS, faults_in
 from tests.differential.postgres import NoPostgresError, run_postgres
@@ -40,6 +43,20 @@ def test_a_parser_that_drops_the_last_words_is_found(postgres: str, monkeypatch:
     monkeypatch.setattr(Cursor, "end", lambda _: None)
     faults = trio.run(faults_in, SCRIPTS[0].with_name("user_is_the_user_of_the_session.sql"), postgres, 1, 10, Counter[str]())
     assert any(fault.startswith("invalid, but ran") for fault in faults)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "UPDATE t SET a = x FROM ( VALUES ( 'x' ) ) a ( x ) , VALUES ( ( 4 ) ) b ( n ) WHERE id = n",
+        "SELECT * FROM VALUES ( abs ( 1 ) IS NULL ) , ( true ) AS v",
+        "INSERT INTO t ( ) OVERRIDING USER VALUE VALUES ( 0 )",
+    ],
+)
+def test_a_kept_form_has_a_spelling_that_postgresql_parses(text: str, postgres: str) -> None:
+    with closing(Theirs(postgres)) as theirs:
+        assert theirs.parse(text).sqlstate == SYNTAX
+        assert any(not theirs.parse(each).sqlstate for each in in_postgres_forms(text))
 
 
 @pytest.mark.long
