@@ -26,6 +26,7 @@ DATA_SEED = 1
 REFUSED, OVERFLOW = "0A000", "22003"
 _ROUNDS_A_DOUBLE = re.compile(r"function (round|trunc)\(double precision, integer\) does not exist")
 """dsdb has these functions, as released (docs/sql/types.md)."""
+_CAST_CONSTANT = re.compile(r"\('[^']*'::\w+\)(?:::\w+(?:\(\d+,\d+\))?)+")
 _SPREAD = re.compile(r"\b(stddev|variance|var_pop)\(")
 
 
@@ -51,7 +52,7 @@ class Differences:
                 self.counts["refused"] += 1
             elif _ROUNDS_A_DOUBLE.search(theirs.message) and not ours.sqlstate:
                 self.counts["extension"] += 1
-            elif ours.sqlstate == OVERFLOW and not theirs.sqlstate and self._may_skip_overflow(query):
+            elif ours.sqlstate == OVERFLOW and not theirs.sqlstate and (self._may_skip_overflow(query) or self._has_bad_cast(query)):
                 self.counts["open"] += 1
             else:
                 why = difference(theirs, ours, query.order, is_quotient=True)
@@ -66,6 +67,13 @@ class Differences:
             return False
         sides = [self.postgres.run(Query(side).over()) for side in query.sides]
         return any(not side.sqlstate and not side.rows for side in sides) and any(side.sqlstate == OVERFLOW for side in sides)
+
+    def _has_bad_cast(self, query: Query) -> bool:
+        """Tell whether a query has a cast of a constant that overflows by itself in PostgreSQL.
+
+        dsdb converts all constants while it binds them.  PostgreSQL first drops unused outputs and branches (docs/sql/differences.md).
+        """
+        return any(self.postgres.run(f"SELECT {cast}").sqlstate == OVERFLOW for cast in _CAST_CONSTANT.findall(query.text))
 
     def _has_exact_spreads(self, query: Query, ours: Outcome) -> bool:
         """Tell whether an outcome is PostgreSQL's with exact variances.  Its sums of floats leave an error where all values are equal."""

@@ -101,7 +101,9 @@ def test_laterals_return_the_same(databases: Differences, text: str, is_as_of: b
 
 
 @pytest.mark.parametrize(
-    "seed", [703153983, 703154241, 703154605, 1025237531], ids=["order of conditions", "constant spread", "rounded double", "skipped side"]
+    "seed",
+    [703153983, 703154241, 703154605, 1025237531, 434845378],
+    ids=["order of conditions", "constant spread", "rounded double", "skipped side", "unused cast"],
 )
 def test_what_is_open_or_released_is_no_difference(databases: Differences, seed: int) -> None:
     differences = Differences(databases.postgres, databases.ours)
