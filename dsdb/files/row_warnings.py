@@ -31,6 +31,7 @@ _ISO_TIME = r"\d{4}-\d\d-\d\d(?:[T ]\d.*)?"
 _SIGN = r"(?:\. ?|[/-])"
 _LOCAL_DATE = rf"(?:\d{{1,2}}{_SIGN}\d{{1,2}}{_SIGN}(?:\d\d){{1,2}}|\d{{4}}{_SIGN}\d{{1,2}}{_SIGN}\d{{1,2}})\.?(?:[T ]\d.*)?"
 _CLOCK = r"-?\d+:\d\d(?::\d\d(?:\.\d+)?)?(?i: ?[ap]\.?m\.?)?"
+_NANOSECONDS = r".*\.\d{6}\d*[1-9].*"
 _NO_VALUE = r"\\N|(?i:null|none|nil|#?n/?a)|-+|\?"
 """Common spellings of a missing value."""
 _DOCUMENT = r"(?s:\{.*\}|\[.*\])"
@@ -39,10 +40,11 @@ _REASONS = (
     (_NUMBER, r"\+\d+", "may be a telephone number"),
     (_NUMBER, r"[+-]?\d{19,}|[^eE]{39,}", "has too many digits"),
     (_NUMBER, r".*[eE].*", "may be a code, or does not fit DOUBLE PRECISION"),
-    (_ISO_TIME, r".*\.\d{6}\d*[1-9].*", "is finer than microseconds"),
+    (_ISO_TIME, _NANOSECONDS, "is finer than microseconds"),
     (_LOCAL_DATE, r"\d{1,2}[./-].*|\d{4}[./].*", "is read as a date only with DATE_FORMAT (--date-format)"),
     (_CLOCK, r"(?:-\d+|2[4-9]|[3-9]\d|\d{3,}):.*", "is a duration, which only an existing INTERVAL column takes"),
     (_CLOCK, r"\d:.*|.*[mM]\.?", "is a time in a form that only an existing TIME or INTERVAL column takes"),
+    (_CLOCK, _NANOSECONDS, "is finer than microseconds"),
     (_LOCAL_NUMBER, r"[+-]?\d{1,3}(?:\D\d{3})+(?:[.,]\d+)?|[+-]?\d+,\d+", "is read as a number only with DECIMAL (--decimal)"),
     (f"{_AMOUNT}|{_NUMBER}", _AMOUNT, "has a unit"),
 )

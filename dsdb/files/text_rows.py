@@ -193,7 +193,7 @@ class TextSource:
         if names is None:
             return
         for piece in opened.pieces(list(names.values()), has_others=self._has_others):
-            self.check(piece, names)
+            self.check(file, piece, names)
             batch, bad = self._parsed(piece, names)
             kept = None
             if bad or piece.ragged:
@@ -230,7 +230,7 @@ class TextSource:
         self._reject_bad_rows(file, piece, rejected)
         return empty.union(rejected)
 
-    def check(self, piece: Piece, names: Mapping[str, str]) -> None:
+    def check(self, file: Location, piece: Piece, names: Mapping[str, str]) -> None:
         """Check a piece before its texts are parsed.  Subclasses override this.  names: the file's name of each column."""
 
     def parse_column(self, array: "pa.Array", column: WantedColumn) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
@@ -319,15 +319,15 @@ class GuessedSource(TextSource):
         self.types = types
         self._is_sure = not is_csv
 
-    def check(self, piece: Piece, names: Mapping[str, str]) -> None:
+    def check(self, file: Location, piece: Piece, names: Mapping[str, str]) -> None:
         """Check that the types still fit.  Raises TypesChangedError."""
         if self._is_sure:
             return
         for name, found in self.types.items():
             found.values = None
-            if name in names:
-                array = found.without_quoted_nulls(piece.columns[names[name]], self._options)
-                _add(found, array, self._options, is_string=_is_string(piece, names[name]))
+            # A column without values in the first rows is TEXT already, so it may need a warning although no type changes.
+            if name in names and (doubt := _add_column(found, piece, names[name], self._options)):
+                self.warnings.append(f"{file.name}, {doubt}")
         if piece.has_unnamed or any(self.types[name].type() != sql_type for name, sql_type in self.columns):
             self._infer_from_all_rows()
 
@@ -430,7 +430,7 @@ class _Inference:
         self._headers = _Headers(options)
         self._given = list(types) if options.names else None
         """The keys to read from JSON, None for all."""
-        self._doubts: dict[str, str | None] = {}
+        self._doubts: dict[str, str] = {}
         """For each column that has become text, the warning about that, if it needs one."""
         self._unnamed: dict[str, str] = {}
         """The warning for each column that has no name in a header."""
@@ -459,16 +459,11 @@ class _Inference:
 
     def _add_values(self, file: Location, piece: Piece, columns: Mapping[str, str]) -> None:
         """Widen the types for the values of a piece.  columns: the table's names by the file's."""
-        for own_name, texts in piece.columns.items():
+        for own_name in piece.columns:
             name = columns.get(own_name, own_name)
             found = self._types.setdefault(name, ColumnType())
-            if name.lower() in self._options.types:
-                continue
-            before, array = found.type(), found.without_quoted_nulls(texts, self._options)
-            _add(found, array, self._options, is_string=_is_string(piece, own_name))
-            if name not in self._doubts and array.null_count < len(array) and found.type() == TEXT:
-                doubt = text_warning(array, piece, own_name, before, found.too_long)
-                self._doubts[name] = doubt and f"{file.name}, {doubt}"
+            if name.lower() not in self._options.types and (doubt := _add_column(found, piece, own_name, self._options)):
+                self._doubts[name] = f"{file.name}, {doubt}"
 
     def found_columns(self) -> FoundColumns:
         """Return the wanted columns.  A type in the options replaces the inferred one."""
@@ -477,6 +472,16 @@ class _Inference:
         warnings += [self._unnamed[name] for name in chosen if name in self._unnamed]
         wanted = [WantedColumn(name, self._options.types.get(name.lower()) or types[name].type(), nullable=True) for name in chosen]
         return FoundColumns(wanted, self._headers.keys, warnings)
+
+
+def _add_column(found: ColumnType, piece: Piece, name: str, options: FileOptions) -> str | None:
+    """Widen a type for a column of a piece.  Returns a warning if these values are the first to make it TEXT, and that may surprise."""
+    before, array = found.type(), found.without_quoted_nulls(piece.columns[name], options)
+    _add(found, array, options, is_string=_is_string(piece, name))
+    if found.is_explained or array.null_count == len(array) or found.type() != TEXT:
+        return None
+    found.is_explained = True
+    return text_warning(array, piece, name, before, found.too_long)
 
 
 def _first_error(file: Location, piece: Piece) -> Exception:

@@ -62,10 +62,12 @@ class ColumnType:
     """The inference of one column's type, to which values are added.
 
     values: the parsed values of the last `add`, if all were dates or timestamps, otherwise None.
+    is_explained: values have made the column TEXT, and the reader has looked for a warning about them.
     """
 
     def __init__(self) -> None:
         self.values: pa.Array | None = None
+        self.is_explained = False
         self._is_empty = True
         self._is_text = False
         self._numbers: _Numbers | None = _Numbers()

@@ -191,6 +191,7 @@ def test_rows_that_are_left_out_are_named(desk: Desk, monkeypatch: pytest.Monkey
         (("2024-01-31", "2024-02-30", "2024-03-01"), "'2024-02-30' is no valid date"),
         (("2024-01-31 10:00Z", "2024-01-31 10:00"), "'2024-01-31 10:00' mixes times with and without a zone"),
         (("2024-01-31 10:00:00.123456789",), "finer than microseconds"),
+        (('""', "10:00:00.000000000", "10:00:00.123456789"), "line 4, column \"v\": '10:00:00.123456789' is finer than microseconds"),
         (("1", "2", "3", "n/a", "-"), "'n/a' is no number"),
     ],
 )

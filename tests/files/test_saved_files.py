@@ -270,6 +270,19 @@ def test_the_types_of_a_new_table_fit_late_rows(tmp_path: Path, small_pieces: No
         assert found == [(type_name, late.strip('"'), 1_000)]
 
 
+@pytest.mark.parametrize(("gap", "value"), [("", None), ('""', "")])
+def test_a_new_table_warns_of_a_text_column_whose_values_begin_late(
+    tmp_path: Path, small_pieces: None, gap: str, value: str | None
+) -> None:
+    rows = [f"{n},{gap if n < 900 else '007'},{gap if n < 900 else 'word'}\n" for n in range(2_000)]
+    (tmp_path / "late.csv").write_text("id,code,plain\n" + "".join(rows))
+    with dsdb.connect(tmp_path / "db", autocommit=True) as connection:
+        result = CliRunner().invoke(main, ["import", "made", str(tmp_path / "late.csv"), "--create", "--url", str(tmp_path / "db")])
+        warning = f"WARNING: {tmp_path}/late.csv, line 902, column \"code\": '007' has a leading zero, so the column is TEXT"
+        assert [line for line in result.stderr.splitlines() if line.startswith("WARNING")] == [warning]
+        assert connection.execute("SELECT code FROM made WHERE id IN (0, 900) ORDER BY id").fetchall() == [(value,), ("007",)]
+
+
 def test_polars_categories_are_read_as_text(connection: Connection) -> None:
     frame = polars.DataFrame({"id": [1, 2, 3], "kind": polars.Series(["a", "b", None], dtype=polars.Categorical)})
     assert connection.cursor().adbc_ingest("kinds", frame) == 3
