@@ -19,7 +19,7 @@ import click
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.key_options import rotate_key
 from dsdb.cli.operator_session import OperatorSession, format_option, print_rows, url_options
-from dsdb.cli.upgrade_check import FREE_BYTES_MIN, upgrade_check
+from dsdb.cli.upgrade_check import FREE_BYTES_MIN, SILENT_NODE_ADVICE, upgrade_check
 from dsdb.cli.url_options import url_argument
 
 BUSY_S = 5.0
@@ -220,7 +220,7 @@ def recommission(node_id: int, url: str) -> None:
 
         asking.wait(f"Recommissioning node {node_id}", left, unit="step", why=lambda: "the coordinator has not confirmed the new state yet")
         is_live = asking.rows("SELECT 1 FROM system.nodes WHERE node_id = ? AND is_live", (node_id,))
-        click.echo(f"node {node_id} is active{'' if is_live else ', but does not answer: start it, or decommission it'}")
+        click.echo(f"node {node_id} is active" + ("" if is_live else f", but does not answer: {SILENT_NODE_ADVICE}"))
 
 
 def _progress(asking: OperatorSession, node_id: int) -> str:

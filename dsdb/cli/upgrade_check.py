@@ -19,6 +19,8 @@ FREE_BYTES_MIN = 512 << 20
 """Free space that a node needs to receive writes that it missed."""
 NAMED_MAX = 5
 """Ranges or nodes that a sentence names."""
+SILENT_NODE_ADVICE = "wait if it has just started; otherwise start it, or decommission it"
+"""The coordinator asks a silent node only once a second, so one that has restarted counts as silent a little longer."""
 
 Row = dict[str, Any]
 
@@ -59,7 +61,7 @@ def node_problems(nodes: Sequence[Row]) -> Iterator[str]:
         if state == "decommissioned":
             continue
         if not node["is_live"]:
-            yield f"{name} does not answer: start it, or decommission it"
+            yield f"{name} does not answer: {SILENT_NODE_ADVICE}"
         elif state == "draining":
             yield f"{name} is draining: restart it if that is due, and then recommission it"
         elif state not in ("active", None):

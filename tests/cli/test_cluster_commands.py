@@ -55,7 +55,7 @@ def test_upgrade_check_names_what_would_pause() -> None:
 
     assert list(node_problems([node(1), node(2, behind=0), node(3, is_live=False, state="decommissioned")])) == []
     assert list(node_problems([node(1, is_live=False), node(2, state="draining"), node(3, behind=1)])) == [
-        "node 1 does not answer: start it, or decommission it",
+        "node 1 does not answer: wait if it has just started; otherwise start it, or decommission it",
         "node 2 is draining: restart it if that is due, and then recommission it",
         "node 3 still lacks data of 1 replica: wait",
     ]
