@@ -259,7 +259,7 @@ def _staged_info(found: StagedImport, now: Timestamp) -> JobInfo:
 
 
 def _change_info(job: SchemaJob, now: Timestamp) -> JobInfo:
-    why = (job.why if job.state.has_ended else job.why or job.activity) or None
+    why = job.why or None
     if job.beat and not job.state.has_ended and now - job.beat > from_milliseconds(int(SILENT_S * 1000)):
         why = f"node {job.node_id} has stopped or is cut off: another node continues the change"
     return JobInfo(

@@ -36,7 +36,7 @@ class SchemaChanges(JobRunner[SchemaJob]):
 
     def on_take(self, row: SchemaJob) -> Fields:
         """Count rows anew.  A job may have ended since it was listed, without a new heartbeat."""
-        return {"rows": 0, "activity": ""} if self.is_due(row) else None
+        return {"rows": 0} if self.is_due(row) else None
 
     async def work(self, claim: "JobClaim[SchemaJob]") -> None:
         """Run a change to its end.  Raises the SqlError for which it was undone."""

@@ -47,8 +47,7 @@ class SchemaJob(msgspec.Struct, frozen=True, array_like=True):
     """A schema change of one table.
 
     node_id: the node that works on it; began_us, ended_us: wall clock, ended_us is 0 until then; beat: timestamp of the last heartbeat;
-    rows: rows that were read since this node took it over; why, sqlstate: of a failure; is_cancelled: CANCEL JOB asks for its end;
-    activity: the work under way at the last heartbeat, in words; empty between two pieces of work, and from nodes before 0.7.
+    rows: rows that were read since this node took it over; why, sqlstate: of a failure; is_cancelled: CANCEL JOB asks for its end.
     """
 
     job_id: int
@@ -63,7 +62,6 @@ class SchemaJob(msgspec.Struct, frozen=True, array_like=True):
     sqlstate: str = ""
     is_cancelled: bool = False
     ended_us: int = 0
-    activity: str = ""
 
     @property
     def key(self) -> bytes:

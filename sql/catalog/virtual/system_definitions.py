@@ -72,7 +72,7 @@ _TEXTS = {
         job_id     bigint      The number for `CANCEL JOB`, if it has one.
         state      text        For example `running`, `succeeded`, `failed`, `cancelled`, `interrupted` or `unknown`.
         done       bigint      Finished work; for a task, the number of failures.
-        why        text        The reason for its state, such as its last error, or the phase of a running schema change.
+        why        text        The reason for its state, such as its last error.
         ended_at   timestamptz When it ended; NULL until then.""",
     "leases": """The ranges that have a leaseholder.
         range_id       bigint      The range.

@@ -10,12 +10,10 @@ import msgspec
 import pytest
 import trio
 
-from dsdb.jobs.imports import _change_info
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import JobState, put_job
-from dsdb.sql.catalog.transition import Work
 from dsdb.sql.ddl.core.locks import JobLocks
 from dsdb.sql.ddl.tables import rewrite
 from dsdb.sql.ddl.tables.online import job_versions, online_change
@@ -25,7 +23,6 @@ from dsdb.sql.ddl.tables.online.statement_job import StatementJob
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.errors import ForeignKeyViolationError, SqlError
 from dsdb.sql.ports.transactions import RangeUnavailableError
-from dsdb.storage.timestamp import Timestamp
 from tests.sql.ddl.abandoned_jobs import REWRITE, abandon, job_of, table_of, take_over
 from tests.sql.ddl.two_gateways import Client, run
 
@@ -201,34 +198,6 @@ def test_a_cancel_that_comes_during_the_last_commit_does_not_fail_the_statement(
         await one.run("CREATE INDEX CONCURRENTLY new ON t (b)")
         assert OnlineChange._edit is edit
         assert "new" in [index.name for index in (await table_of(two)).indexes]
-
-    run(scenario)
-
-
-def test_a_running_job_names_its_work(monkeypatch: pytest.MonkeyPatch) -> None:
-    do, seen = TableWork.do, list[str | None]()
-
-    async def scenario(one: Client, two: Client) -> None:
-        async def after_a_heartbeat(table_work: TableWork, work: Work) -> None:
-            await do(table_work, work)
-            # The first heartbeat may have begun before the work.
-            beats = set[Timestamp]()
-            while len(beats) < 3:
-                job = await job_of(two)
-                beats.add(job.beat)
-                await trio.sleep(0.01)
-            seen.append(_change_info(job, job.beat).why)
-
-        monkeypatch.setattr(online_change, "BEAT_S", 0.05)
-        monkeypatch.setattr(TableWork, "do", after_a_heartbeat)
-        await one.run("CREATE INDEX CONCURRENTLY new ON t (b)")
-        assert seen == [
-            "building an index: reading all rows, then writing the sorted entries",
-            "correcting an index for rows that have changed meanwhile",
-            "validating an index against its table",
-        ]
-        job = await job_of(two)
-        assert (job.state, _change_info(job, job.beat).why) == (JobState.SUCCEEDED, None)
 
     run(scenario)
 

@@ -103,16 +103,6 @@ _TRANSIENT = (CannotConnectNowError, SerializationError, UnknownOutcomeError, Di
 """Errors after which a job tries again to publish a version."""
 _PAUSE_S = 0.2
 _POLL_S = 0.02
-_ACTIVITIES = {
-    WorkKind.FILL_COLUMN: "filling a column",
-    WorkKind.LOAD_INDEX: "building an index: reading all rows, then writing the sorted entries",
-    WorkKind.FILL_INDEX: "correcting an index for rows that have changed meanwhile",
-    WorkKind.VALIDATE_INDEX: "validating an index against its table",
-    WorkKind.VALIDATE_CHECK: "validating a constraint",
-    WorkKind.VALIDATE_FOREIGN_KEY: "validating a foreign key",
-    WorkKind.RUN_STATEMENT: "running the statement",
-}
-"""What SHOW JOBS says during each kind of work."""
 
 
 class _Gone(msgspec.Struct, frozen=True):
@@ -153,8 +143,6 @@ class OnlineChange:
         """The version that the latest transaction on the catalogue has written."""
         self._loaded_since: Timestamp | None = None
         """A timestamp before the first load of an index at this node."""
-        self._activity = ""
-        """The work under way, for the next heartbeat."""
         self._progressed_at = trio.current_time()
         self._working = trio.CancelScope()
         self._beating = trio.CancelScope(shield=True)
@@ -345,12 +333,8 @@ class OnlineChange:
         pending = table.pending[0]
         if self._locks is not None and pending.whole is None:
             self._locks.release()
-        try:
-            for work in works:
-                self._activity = _ACTIVITIES[work.kind]
-                await self._do(work, table)
-        finally:
-            self._activity = ""
+        for work in works:
+            await self._do(work, table)
         if self._locks is not None and not pending.is_reverting and fails_writers(table, pending):
             try:
                 await self._locks.take()
@@ -418,7 +402,7 @@ class OnlineChange:
             return None
         self._keeps_row = True
         self._notice_cancel(stored)
-        return {"rows": self._job.rows, "activity": self._activity}
+        return {"rows": self._job.rows}
 
     def _notice_cancel(self, stored: SchemaJob | None) -> None:
         if stored is not None and stored.is_cancelled:
