@@ -21,7 +21,7 @@ from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableError
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.types.sql_type import INT
-from tests.sql.select_session import NOW, SelectSession
+from tests.sql.select_session import NOW, SESSION, SelectSession
 
 
 async def table_of(run: QueryRun, plan: SelectPlan) -> pa.Table:
@@ -168,10 +168,10 @@ def test_a_single_node_runs_no_graph_that_would_pass_all_rows_on(monkeypatch: py
         async with SelectSession() as session:
             monkeypatch.setattr(session.runner, "seen_rows", lambda _: strategy.LARGE_ROWS_MIN)
             monkeypatch.setattr(session.runner, "workers", one_worker)
-            await session.query("WITH w AS MATERIALIZED (SELECT * FROM orders) SELECT * FROM w UNION ALL SELECT * FROM w ORDER BY 1")
-            assert not session.runner.graphs
-            await session.query(JOINED)
-            assert len(session.runner.graphs) == 1
+            strategist = strategy.Strategist([NOW, SESSION], session.runner)
+            passed_on = "WITH w AS MATERIALIZED (SELECT * FROM orders) SELECT * FROM w UNION ALL SELECT * FROM w ORDER BY 1"
+            assert isinstance(await strategist.choose(session.plan(passed_on)), strategy.GatherLeaves)
+            assert isinstance(await strategist.choose(session.plan(JOINED)), strategy.RunGraph)
 
     trio.run(main)
 
