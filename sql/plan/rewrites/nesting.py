@@ -9,6 +9,7 @@ from dsdb.sql.ir.relational import (
     CommonTable,
     CteReference,
     Derived,
+    Item,
     Join,
     JoinSide,
     Output,
@@ -32,10 +33,10 @@ from dsdb.sql.ir.rewriting import (
     transformed,
     with_scalars_rewritten,
 )
-from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, call_of, column, column_of, conjunction, conjuncts_of
+from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, call_of, column, column_of, conjunction, conjuncts_of, negated, null_test
 from dsdb.sql.ir.sharing import stays_small
-from dsdb.sql.plan.rewrites.context import Context, have_one_equality
-from dsdb.sql.plan.rewrites.filters import make_joins_inner
+from dsdb.sql.plan.rewrites.context import Context, have_one_equality, preserved_items
+from dsdb.sql.plan.rewrites.filters import make_joins_inner, rejects_nulls
 from dsdb.sql.types.sql_type import BOOL
 
 with deferrable_imports():
@@ -155,6 +156,40 @@ def _compares_only(query: Select, outer: Set[str], context: Context) -> bool:
     if not query.is_plain or query.is_star or query.joins or query.where or is_grouped(query) or window_calls(*query.values):
         return False
     return outer.isdisjoint(column_names(query.items)) and not outer.isdisjoint(column_names(query.values)) and may_copy(query, context)
+
+
+def make_joins_of_views_inner(node: Relational, context: Context) -> Relational:
+    """Drop the extension by NULLs from an outer join in a view or sub-query if the query around it rejects those rows.
+
+    FROM a JOIN (SELECT b.id FROM b FULL JOIN c ON …) v ON v.id = a.b_id     ─▶   FROM a JOIN (SELECT b.id FROM b LEFT JOIN c ON …) v …
+
+    The join with `a` can then look its rows up in `b`, whereas a full join computes all its rows first.
+    """
+    if not isinstance(node, Select) or not (node.where or node.joins) or not any(map(_has_outer_join, node.items)):
+        return node
+    certain = [*conjuncts_of(node.where), *[each for _, side, on in node.joins if side is JoinSide.INNER for each in conjuncts_of(on)]]
+    rejecting = dict.fromkeys(preserved_items(node), certain)
+    rejecting |= {item: conjuncts_of(on) for item, side, on in node.joins if side is JoinSide.LEFT}
+    items = [_without_rejected_rows(item, rejecting.get(item, ()), context) for item in node.items]
+    return node if items == node.items else node.with_items(items)
+
+
+def _has_outer_join(item: Item) -> bool:
+    joins = item.query.joins if isinstance(item, Derived) and isinstance(item.query, Select) else ()
+    return any(join.side is not JoinSide.INNER for join in joins)
+
+
+def _without_rejected_rows(item: Item, conditions: Sequence[Scalar], context: Context) -> Item:
+    """Return an item whose outer joins do not add the rows that some conditions on its outputs reject."""
+    if not isinstance(item, Derived) or not isinstance(view := item.query, Select):
+        return item
+    if not _only_joins_and_filters(view) or context.reaches_effects(view):
+        return item
+    columns = [(name, value) for name, value in view.outputs if isinstance(value, ColumnRef) and not value.type.is_row]
+    tests = [negated(null_test(value)) for name, value in columns if any(rejects_nulls(each, {name}) for each in conditions)]
+    tested = replace(view, where=conjunction(tests))
+    reduced = make_joins_inner(tested, context)
+    return item if reduced is tested or not isinstance(reduced, Select) else replace(item, query=replace(view, joins=reduced.joins))
 
 
 def merge_sub_queries(node: Relational, context: Context) -> Relational:

@@ -43,7 +43,13 @@ from dsdb.sql.plan.rewrites.filters import (
     make_joins_inner,
     push_filters,
 )
-from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries, unpack_arrays
+from dsdb.sql.plan.rewrites.nesting import (
+    inline_common_tables,
+    join_compared_rows,
+    make_joins_of_views_inner,
+    merge_sub_queries,
+    unpack_arrays,
+)
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
 from dsdb.sql.plan.rewrites.unused import (
     compare_with_extremes,
@@ -75,6 +81,8 @@ RULES: Sequence[tuple[Rule, int]] = (
     (inline_values, _SUB_QUERIES),
     (join_compared_rows, _SUB_QUERIES),
     (remove_unused_orders, _DERIVED),
+    # Before the merge, which outer joins may prevent.
+    (make_joins_of_views_inner, _DERIVED),
     (merge_sub_queries, _DERIVED),
     # After the merge, which brings further conditions.
     (unpack_arrays, _SUB_QUERIES),

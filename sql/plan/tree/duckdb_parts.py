@@ -283,8 +283,11 @@ def _cost_of_optional_queries(plan: Operator) -> float:
 
 
 def _may_begin_empty(plan: Operator) -> bool:
-    """Tell whether a plan begins with a cheap part that gives so few rows that there may be none."""
-    while plan.estimate.cost > DUCKDB_COST or plan.estimate.rows > PERHAPS_NO_ROWS:
+    """Tell whether a plan begins with a cheap part that gives so few rows that there may be none.
+
+    A cheap `Filter` may always give none, because its share is a guess, whereas that of a scan comes from a sample.
+    """
+    while plan.estimate.cost > DUCKDB_COST or (plan.estimate.rows > PERHAPS_NO_ROWS and not isinstance(plan, Filter)):
         if not isinstance(plan, Unary):
             return False
         plan = plan.inner if isinstance(plan, HashJoin) and not plan.builds_late else plan.source

@@ -58,6 +58,7 @@ from dsdb.storage.datum import Kind
 
 with deferrable_imports():
     from dsdb.sql.plan.access.key_order import KeyOrder, key_order
+    from dsdb.sql.plan.tree.in_lookups import filtered_for_first_rows
     from dsdb.sql.plan.tree.virtual_scans import plan_virtual_scan
 
 LOOKUP_COST = 3.0
@@ -125,6 +126,8 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     is_whole = not (request.conditions or request.order or request.columns or awaited)
     if is_whole and source.input_name not in scope.planning.own_reads and _are_own(conditions, source):
         scope.planning.own_reads[source.input_name] = OwnRead(plan, reads.in_duckdb)
+    if awaited and scope.is_trial and request.rows < plan.estimate.rows:
+        return filtered_for_first_rows(plan, awaited, scope, request.rows)
     return filtered(plan, awaited, scope)
 
 

@@ -70,6 +70,12 @@ EFFECTS = [
         "SELECT p.id FROM posts p FULL JOIN users u ON u.id = p.stars WHERE EXISTS (SELECT FROM tasks WHERE owner = u.tenant)",
         "Left Join",
     ),
+    (
+        "make_joins_of_views_inner",
+        "rows",
+        "SELECT v.* FROM tasks t JOIN (SELECT p.id, u.name FROM posts p FULL JOIN users u ON u.id = p.stars) v ON v.id = t.size",
+        "Left Join",
+    ),
     ("use_not_null", "rows", "SELECT id FROM tasks WHERE size IS NULL OR size > 11", "Cond: (size > 11)"),
     ("use_not_null", "rows", "SELECT id FROM tasks WHERE size IS DISTINCT FROM 3 AND owner IS DISTINCT FROM 3", "(size <> 3)"),
     (

@@ -442,3 +442,43 @@ def test_a_join_of_lists_without_a_common_value_spares_the_other_side(database):
     ranked = "SELECT id, row_number() OVER (PARTITION BY seconds ORDER BY code) AS n FROM visits"
     lists = "(VALUES (4), (7)) k (n) JOIN (VALUES (5), (8)) l (n) ON l.n = k.n"
     assert visits_read(database, f"SELECT id FROM {lists} JOIN ({ranked}) v ON v.n = k.n") == 0
+
+
+def test_a_filter_that_empties_a_list_spares_the_other_side(database):
+    ranked = "SELECT id, row_number() OVER (PARTITION BY seconds ORDER BY code) AS n FROM visits"
+    query = f"SELECT v.* FROM ({ranked}) v JOIN unnest(ARRAY[4, 7]) k (id) ON k.id = v.id WHERE k.id < 1 OR k.id > 99"
+    assert visits_read(database, query) == 0
+
+
+FULL_JOIN = "SELECT a.id, a.code, b.id AS site FROM (SELECT * FROM visits) a FULL JOIN sites b ON b.id = a.seconds - 900"
+
+
+def test_a_join_with_a_view_looks_rows_up_although_the_view_has_a_full_join(database):
+    query = f"SELECT s.id, v.* FROM sites s JOIN ({FULL_JOIN}) v ON v.id = s.id ORDER BY s.id LIMIT 5"
+    assert 0 < visits_read(database, query) < 400
+
+
+@pytest.mark.parametrize("side", ["", "LEFT", "RIGHT", "FULL"])
+@pytest.mark.parametrize("rest", ["v.id = s.id", "v.site = s.id", "v.site = s.id WHERE v.id IS NULL", "v.site = s.id WHERE v.id < 950"])
+def test_a_view_keeps_the_extended_rows_that_its_query_needs(database, side, rest):
+    query = f"SELECT count(*), count(s.id), count(v.id), count(v.site) FROM sites s {side} JOIN ({FULL_JOIN} {{}}) v ON {rest}"
+    assert answer(database, query.format(""), "engine") == answer(database, query.format("OFFSET 0"), "engine")
+
+
+@pytest.mark.parametrize("rows", ["site FROM visits WHERE NOT is_odd", "b.id FROM sites b JOIN visits ON site = b.id WHERE seconds > 2"])
+def test_an_in_within_an_or_is_looked_up_for_the_first_rows(database, rows):
+    query = f"SELECT id FROM sites s WHERE owner = 9 OR id IN (SELECT {rows}) ORDER BY id LIMIT 5"
+    assert answer(database, query, "rows") == answer(database, query, "engine")
+    assert 0 < visits_read(database, query) < 500
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "id IN (SELECT seconds FROM visits)",
+        "id IN (SELECT site FROM visits WHERE 1 / (id - 30001) = 0)",
+        "id NOT IN (SELECT site FROM visits WHERE seconds > 2)",
+    ],
+)
+def test_an_in_is_computed_once_if_it_has_no_index_or_may_fail_or_is_negated(database, condition):
+    assert "InitPlan" in plan(database, f"SELECT id FROM sites s WHERE owner = 9 OR {condition} ORDER BY id LIMIT 5", "rows", "COSTS")
