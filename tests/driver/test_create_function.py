@@ -9,7 +9,7 @@ import xml.sax.saxutils
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 from math import sqrt
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import numpy as np
 import pandas as pd
@@ -22,6 +22,18 @@ from numpy.typing import NDArray
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.driver.functions.definition import create_function_text
+
+if TYPE_CHECKING:
+    from fractions import Fraction
+
+type Cents = int
+type Maybe[T] = T | None
+type Same[T = str] = T
+type Second[A, B] = list[B]
+type Real = np.float64
+type Nothing = None
+type Tree = list[Tree]
+type Share = Fraction
 
 WORDS = re.compile(r"\w+")
 WEIGHTS = {"a": (1, Decimal("0.5")), "$python$": None}
@@ -152,3 +164,36 @@ def test_callproc_raises_the_error_of_its_function() -> None:
         with pytest.raises(dsdb.ProgrammingError, match="inner_one") as caught:
             own.cursor().callproc("outer_one")
         assert caught.value.sqlstate == "42883"
+
+
+def test_type_aliases_stand_for_their_values(connection: Connection) -> None:
+    def priced(cents: Cents, tip: Maybe[Cents], unit: Same, more: Second[str, Cents]) -> Maybe[Same[str]]:
+        return f"{cents + (tip or 0) + sum(more)} {unit}"
+
+    def halved(values: NDArray[Real]) -> Same[NDArray[np.float64]]:
+        return values / 2
+
+    def ignored(cents: Cents | None) -> Nothing:
+        pass
+
+    connection.create_function(priced)
+    assert connection.execute("SELECT priced(5, NULL, 'ct', '{1,2}')").fetchone() == ("8 ct",)
+    assert "float8) RETURNS float8" in create_function_text(halved, None, replace=False, side_effects=False)
+    assert "(cents bigint) RETURNS void" in create_function_text(ignored, None, replace=False, side_effects=False)
+
+
+def test_a_hint_that_cannot_be_evaluated_is_named(connection: Connection) -> None:
+    def direct(share: Fraction) -> int:
+        return 1
+
+    def aliased(share: Maybe[Share]) -> int:
+        return 1
+
+    def endless(tree: Tree) -> int:
+        return 1
+
+    for function in (direct, aliased):
+        with pytest.raises(dsdb.ProgrammingError, match=f"hints of {function.__name__} .*'Fraction'"):
+            connection.create_function(function)
+    with pytest.raises(dsdb.ProgrammingError, match="endless contains itself"):
+        connection.create_function(endless)

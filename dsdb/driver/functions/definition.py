@@ -5,13 +5,14 @@ hints of values              LANGUAGE plpyarrow IMMUTABLE      a loop calls it f
 with side_effects=True       LANGUAGE plpython3u VOLATILE      once for each row, on the connected node, with plpy
 """
 
+import contextlib
 import datetime
 import decimal
 import inspect
 import types
 import typing
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from types import FunctionType, NoneType
 from typing import Annotated, Any, NamedTuple
 
@@ -82,7 +83,23 @@ def read_hint(hint: Any, what: str) -> Hint:
     return found
 
 
+def _without_alias(hint: Any) -> Any:
+    """Return the hint for which the name of a `type` statement stands, with its arguments put in.  Other hints stay as they are."""
+    alias = typing.get_origin(hint) or hint
+    if not isinstance(alias, typing.TypeAliasType):
+        return NoneType if hint is None else hint
+    given: dict[object, Any] = {each: each.__default__ for each in alias.__type_params__ if each.has_default()}
+    given.update(zip(alias.__type_params__, typing.get_args(hint)))
+    value = alias.__value__
+    if isinstance(value, typing.TypeVar):
+        value = given.get(value, value)
+    elif typing.get_origin(value) is not None and value.__parameters__:
+        value = value[tuple([given.get(each, each) for each in value.__parameters__])]
+    return _without_alias(value)
+
+
 def _read(hint: Any) -> Hint | None:
+    hint = _without_alias(hint)
     origin, parts = typing.get_origin(hint) or hint, typing.get_args(hint)
     if origin is Annotated:
         inner = _read(parts[0])
@@ -108,7 +125,7 @@ def _array_hint(origin: Any, parts: Sequence[Any]) -> Hint | None:
         # Integers beside a NULL stay exact as objects; as floats they would be rounded.
         return Hint("", "{}.to_pandas(integer_object_nulls=True)", is_array=True, takes_null=True)
     if library == "numpy" and name in ("ndarray", "NDArray"):
-        item = (typing.get_args(parts[-1]) or parts[-1:])[0] if parts else None
+        item = _without_alias((typing.get_args(parts[-1]) or parts[-1:])[0]) if parts else None
         return Hint(_NUMPY_ITEMS.get(getattr(item, "__name__", "").rstrip("_"), ""), "{}.to_numpy(zero_copy_only=False)", is_array=True)
     return None
 
@@ -117,8 +134,9 @@ def create_function_text(function: Callable[..., Any], name: str | None, *, repl
     """Return the statement.  `Connection.create_function` describes the arguments.  Raises ProgrammingError."""
     if not isinstance(function, FunctionType) or function.__code__.co_name == "<lambda>" or inspect.isgeneratorfunction(function):
         raise ProgrammingError(f"create_function takes a function that is defined with def and returns a value, not {function!r}")
-    parameters = list(inspect.signature(function).parameters.values())
-    hints, result = _hints(function, parameters)
+    with _evaluating_hints(function):
+        parameters = list(inspect.signature(function).parameters.values())
+        hints, result = _hints(function, parameters)
     side_effects = side_effects or not hints or result.sql == "void"
     if len({hint.is_array for hint in (*hints, result)}) > 1 or (result.is_array and side_effects):
         raise ProgrammingError(f"{function.__name__} cannot be vectorised: it must take and return only arrays, without side effects")
@@ -142,18 +160,27 @@ def _sql_name(function: FunctionType, name: str | None) -> str:
         raise ProgrammingError(f"{name!r} is not the name of a function: {error}") from None
 
 
+@contextlib.contextmanager
+def _evaluating_hints(function: FunctionType) -> Iterator[None]:
+    """Raise ProgrammingError for a faulty hint.  Python evaluates hints and the values of aliases only when they are read."""
+    try:
+        yield
+    except (NameError, AttributeError, TypeError, SyntaxError) as error:
+        hint = "Import or define the name at run time, not only under TYPE_CHECKING." if isinstance(error, NameError) else None
+        raise ProgrammingError(f"the type hints of {function.__name__} cannot be evaluated: {error}", hint=hint) from None
+    except RecursionError:
+        raise ProgrammingError(f"a type hint of {function.__name__} contains itself, so there is no SQL type for it") from None
+
+
 def _hints(function: FunctionType, parameters: Sequence[inspect.Parameter]) -> tuple[list[Hint], Hint]:
     name = function.__name__
-    try:
-        given = typing.get_type_hints(function, include_extras=True)
-    except (NameError, AttributeError, TypeError, SyntaxError) as error:
-        raise ProgrammingError(f"the type hints of {name} cannot be evaluated: {error}") from None
+    given = typing.get_type_hints(function, include_extras=True)
     for parameter in parameters:
         if parameter.kind not in _POSITIONAL:
             raise ProgrammingError(f"{name} has the parameter {parameter}, but SQL passes one value for each position")
     if missing := [each for each in (*[parameter.name for parameter in parameters], "return") if each not in given]:
         raise ProgrammingError(f"{name} needs a type hint for {missing[0].replace('return', 'its result')}")
-    result = Hint("void") if given["return"] is NoneType else read_hint(given["return"], f"the result of {name}")
+    result = Hint("void") if _without_alias(given["return"]) is NoneType else read_hint(given["return"], f"the result of {name}")
     return [read_hint(given[each.name], f"the parameter {each.name} of {name}") for each in parameters], result
 
 
