@@ -65,6 +65,8 @@ from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execu
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 
 if TYPE_CHECKING:
+    from string.templatelib import Template
+
     import polars
     import pyarrow as pa
 
@@ -240,8 +242,8 @@ class Connection(ConnectionExtensions, Notifications):
         """Version of that node."""
         return self._wire.welcome.server_version
 
-    def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> Cursor:
-        """Run a statement on a new cursor, and return the cursor.  parameters: as for `Cursor.execute`."""
+    def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> Cursor:
+        """Run a statement on a new cursor, and return the cursor.  sql, parameters: as for `Cursor.execute`."""
         return self.cursor().execute(sql, parameters)
 
     def create_function[F: Callable[..., Any]](
@@ -257,7 +259,9 @@ class Connection(ConnectionExtensions, Notifications):
         self.execute(create_function_text(function, name, replace=replace, side_effects=side_effects))
         return function
 
-    def scan_polars(self, sql: str, parameters: Parameters | None = None, *, partitions: int | None = None) -> "polars.LazyFrame":
+    def scan_polars(
+        self, sql: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None
+    ) -> "polars.LazyFrame":
         """Return a lazy Polars frame of a query at the present snapshot.  The nodes apply its choice of columns and its simple filters.
 
         partitions: the greatest number of parts in which the result is read; by default one for each range.
@@ -271,7 +275,7 @@ class Connection(ConnectionExtensions, Notifications):
         return lazy_frame(Reader(Connection, self._target, settings), found)
 
     def scan_dask(
-        self, sql: str, parameters: Parameters | None = None, *, partitions: int | None = None, send_password: bool = False
+        self, sql: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None, send_password: bool = False
     ) -> Any:
         """Return a frame of Dask, whose workers connect as this user and read only the columns that they need.
 

@@ -21,7 +21,7 @@ import msgspec
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.ingest import copy_text, explaining_old_nodes, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
-from dsdb.driver.statement_text import skip_comments
+from dsdb.driver.statement_text import may_take_parameters, skip_comments
 from dsdb.driver.tables import TableSource, check_zone, time_zones
 from dsdb.errors import DataError, IntegrityError, NotSupportedError, OperationalError, ProgrammingError, translating_sql_errors
 from dsdb.files.options import TEXT_FORMATS, FileOptions, is_true, options_of, reading_options
@@ -99,9 +99,20 @@ def read_copy(sql: str) -> "DriverCopy":
             raise
 
 
-def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None = None) -> int:
-    """Run a COPY, and return the number of rows.  pipe: the file object for STDIN or STDOUT.  Raises DatabaseError."""
+def run_copy(
+    connection: Connection,
+    sql: str,
+    pipe: IO[bytes] | IO[str] | None,
+    progress: Callable[[int], None] | None = None,
+    *,
+    parameters: Sequence[Any] = (),
+) -> int:
+    """Run a COPY, and return the number of rows.  Raises DatabaseError.
+
+    pipe: the file object for STDIN or STDOUT.  parameters: those of the query in COPY (…) TO.
+    """
     copy = read_copy(sql)
+    parameters = _query_parameters(copy, parameters)
     given = dict(copy.options)
     is_true("FREEZE", given.pop("freeze", "false"))
     reject_file, rejects_max = given.pop("reject", None), given.pop("reject_max", "1000")
@@ -111,10 +122,10 @@ def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None,
     if copy.file is None and pipe is None:
         raise ProgrammingError(f"COPY … {'STDIN' if copy.is_from else 'STDOUT'} needs a file object", hint="cursor.copy(sql, file)")
     if copy.format is not None:
-        return _copy_as_postgres(connection, copy, pipe, progress)
+        return _copy_as_postgres(connection, copy, parameters, pipe, progress)
     plain = {"header": "false", **given}
     if not copy.is_from:
-        return _copy_to(connection, copy, plain, pipe, progress)
+        return _copy_to(connection, copy, parameters, plain, pipe, progress)
     rejection = RejectOptions(file=reject_file, rows_max=int(rejects_max))
     how: dict[str, Any] = {"is_resumable": is_resumable, "is_upsert": is_upsert, "where": copy.where}
     if copy.file is not None:
@@ -136,6 +147,14 @@ def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None,
         return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejection, progress, **how)[0]
 
 
+def _query_parameters(copy: "DriverCopy", parameters: Sequence[Any]) -> Sequence[Any]:
+    """Return the parameters for the query of a COPY.  One without placeholders ignores them, as in released versions."""
+    if parameters and may_take_parameters(copy.where):
+        hint = "Write the value as a literal, such as {value:l} in a template string."
+        raise ProgrammingError("the WHERE of COPY … FROM takes no parameters", sqlstate="42P02", hint=hint)
+    return parameters if may_take_parameters(copy.query) else ()
+
+
 def _check_supported(copy: "DriverCopy", *, is_resumable: bool, is_upsert: bool) -> None:
     """Refuse the formats, and the combinations of options, that the driver lacks.  Raises NotSupportedError, ProgrammingError."""
     named_format = "binary" if copy.format is not None and copy.format.is_binary else copy.options.get("format")
@@ -150,6 +169,7 @@ def _check_supported(copy: "DriverCopy", *, is_resumable: bool, is_upsert: bool)
 def _copy_to(
     connection: Connection,
     copy: "DriverCopy",
+    parameters: Sequence[Any],
     given: dict[str, str],
     pipe: IO[bytes] | IO[str] | None,
     progress: Callable[[int], None] | None,
@@ -161,8 +181,8 @@ def _copy_to(
         raise ProgrammingError(f"{for_reading[0].upper()} is an option of COPY … FROM", sqlstate="42601")
     select = _selection(connection, copy)
     if copy.file is None:
-        return copy_out(connection, select, None, sink_of(pipe, options.format), options, progress)
-    return copy_out(connection, select, located(copy.file), None, options, progress)
+        return copy_out(connection, select, None, sink_of(pipe, options.format), options, progress, parameters=parameters)
+    return copy_out(connection, select, located(copy.file), None, options, progress, parameters=parameters)
 
 
 def _selection(connection: Connection, copy: "DriverCopy") -> str:
@@ -194,7 +214,11 @@ def _without_generated(connection: Connection, table: str) -> tuple[str, ...]:
 
 
 def _copy_as_postgres(
-    connection: Connection, copy: "DriverCopy", pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
+    connection: Connection,
+    copy: "DriverCopy",
+    parameters: Sequence[Any],
+    pipe: IO[bytes] | IO[str] | None,
+    progress: Callable[[int], None] | None,
 ) -> int:
     from dsdb.files.postgres_copy import PostgresRows, write_rows
 
@@ -202,7 +226,7 @@ def _copy_as_postgres(
     assert form is not None, "the caller has checked it"
     with contextlib.ExitStack() as stack:
         if not copy.is_from:
-            result = connection.run_statement(_selection(connection, copy), ()).next_result()
+            result = connection.run_statement(_selection(connection, copy), parameters).next_result()
             if result is None or not result.shape.columns:
                 raise ProgrammingError("COPY … TO takes a query that gives rows", sqlstate="42601")
             out = sink_of(pipe, "csv") if copy.file is None else stack.enter_context(created(located(copy.file)))
@@ -440,6 +464,7 @@ def copy_out(
     progress: Callable[[int], None] | None = None,
     *,
     is_dump: bool = False,
+    parameters: Sequence[Any] = (),
 ) -> int:
     """Write the result of a query to a file or a file object.  Returns the number of rows.
 
@@ -447,7 +472,7 @@ def copy_out(
     """
     if file is None and options.format == "parquet":
         raise NotSupportedError("Parquet cannot be written to STDOUT", sqlstate="0A000", hint="Use a file, or Arrow.")
-    result = connection.run_statement(select, ()).next_result()
+    result = connection.run_statement(select, parameters).next_result()
     if result is None or not result.shape.columns:
         raise ProgrammingError("COPY … TO takes a query that gives rows", sqlstate="42601")
     with contextlib.ExitStack() as stack:

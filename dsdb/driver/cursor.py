@@ -31,6 +31,8 @@ with deferrable_imports():
     from dsdb.files.client_columns import for_clients
 
 if TYPE_CHECKING:
+    from string.templatelib import Template
+
     import pandas as pd
     import polars
     import pyarrow as pa
@@ -142,16 +144,18 @@ class Cursor:
         """The command tag of the last statement, for example `INSERT 0 3`."""
         return self._result.tag if self._result is not None else None
 
-    def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> "Cursor":
+    def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> "Cursor":
         """Run a statement, and return this cursor.
 
+        sql: a str, or a template string, which has its parameters within it: `t"SELECT {value}"`.  There, `{name:i}` is a quoted name,
+        `{value:l}` a literal, and `{template:q}` another template.
         parameters: a list of values for `?` or `$1`, `$2`, …, or a dictionary for `:name` or `%(name)s`.  Values may be tables.
         With paramstyle="pyformat", a list also has the values for `%s`.
         """
         self._reset()
         sql, parameters = with_numbers(sql, parameters, self._paramstyle)
         if is_copy(sql):
-            self._row_count = run_copy(self._connection, sql, None)
+            self._row_count = run_copy(self._connection, sql, None, parameters=parameters)
             return self
         if isinstance(parameters, (list, tuple)) and len(parameters) > ROWS_MAX:
             sql, parameters = with_table(self, sql, parameters)
@@ -420,7 +424,7 @@ class Cursor:
         return self._row_count
 
     def adbc_execute_partitions(
-        self, operation: str, parameters: Parameters | None = None, *, partitions: int | None = None
+        self, operation: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None
     ) -> "tuple[list[bytes], pa.Schema]":
         """Divide a query's result into partitions of one snapshot.  Returns their descriptors, and the schema.
 
@@ -435,15 +439,16 @@ class Cursor:
         self._take(self._connection.open_partition(partition))
         return self
 
-    def copy(self, sql: str, file: IO[bytes] | IO[str] | None = None) -> int:
+    def copy(self, sql: "str | Template", file: IO[bytes] | IO[str] | None = None) -> int:
         """Run a COPY statement, and return the number of rows.  Files are read and written by this process, not by a node.
 
-        file: a binary or text file object for STDIN or STDOUT.
+        sql: a str or a template string.  file: a binary or text file object for STDIN or STDOUT.
 
         Examples: `COPY t FROM 'rows.csv' (FORMAT csv, HEADER)`, `COPY (SELECT …) TO STDOUT (FORMAT jsonl)`.  See docs/guides/data.md.
         """
         self._reset()
-        self._row_count = run_copy(self._connection, sql, file)
+        sql, parameters = with_numbers(sql, None)
+        self._row_count = run_copy(self._connection, sql, file, parameters=parameters)
         return self._row_count
 
     # Called by `run_many`.

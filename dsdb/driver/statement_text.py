@@ -17,6 +17,7 @@ LINE_CHARS_MAX = 120
 
 _WORD = deferrable_pattern(r"[a-z]*", re.IGNORECASE)
 _RETURNING = re.compile(r"(?<![\w$])returning(?![\w$])", re.IGNORECASE)
+_PLACEHOLDER = deferrable_pattern(r"\?|(?<![\w$])\$\d")
 _READING = frozenset({"select", "show", "values", "table", "read"})
 
 _PARAMETER = r"(?:\?|\$\d+)(?:::[a-z]\w*(?:\ \w+)*(?:\(\s*\d+\s*(?:,\s*\d+\s*)?\))?(?:\[\])?)?"
@@ -78,6 +79,11 @@ def has_several(sql: str) -> bool:
 def has_returning(sql: str) -> bool:
     """Return whether a statement has a RETURNING clause."""
     return "returning" in sql.lower() and _RETURNING.search(masked(sql)) is not None
+
+
+def may_take_parameters(sql: str) -> bool:
+    """Return whether a text has a `$1`, or a `?`, which may also be an operator."""
+    return _PLACEHOLDER.search(masked(sql)) is not None
 
 
 def is_read_only(sql: str) -> bool:

@@ -3,6 +3,7 @@
 import datetime as dt
 import uuid
 from decimal import Decimal
+from pathlib import Path
 
 import pytest
 
@@ -53,3 +54,16 @@ def test_a_list_is_one_parameter(connection: Connection) -> None:
     assert connection.execute("SELECT ?, ?, ?, ?", grids).fetchone() == tuple(grids)
     with pytest.raises(dsdb.DataError, match="matching dimensions"):
         connection.execute("SELECT ?", [[[1], [2, 3]]])
+
+
+@pytest.mark.parametrize("options", ["", "(FORMAT csv)", "CSV", "(FORMAT csv, FORCE_QUOTE (k))"])
+def test_the_query_of_a_copy_takes_parameters(connection: Connection, tmp_path: Path, options: str) -> None:
+    file = tmp_path / "x.csv"
+    for query, parameters in (("?::int", [1]), (":n::int", {"n": 1}), ("1", ["unused"])):
+        connection.execute(f"COPY (SELECT {query}, NULL AS k) TO '{file}' {options}", parameters)
+        assert file.read_text() == "1,\n"
+
+
+def test_the_condition_of_a_copy_refuses_parameters(connection: Connection) -> None:
+    with pytest.raises(dsdb.ProgrammingError, match="takes no parameters"):
+        connection.execute("COPY codes FROM 'x.csv' WHERE id > ?", [1])

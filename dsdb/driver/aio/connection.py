@@ -34,6 +34,8 @@ from dsdb.errors import OperationalError
 from dsdb.sql.ports.transaction_status import TransactionStatus
 
 if TYPE_CHECKING:
+    from string.templatelib import Template
+
     import pyarrow as pa
 
 
@@ -114,7 +116,7 @@ class AsyncConnection:
         """Return a new cursor."""
         return AsyncCursor(self, self._blocking.cursor(row_factory=row_factory))
 
-    async def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> AsyncCursor:
+    async def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> AsyncCursor:
         """Run a statement on a new cursor, and return the cursor."""
         return await self.cursor().execute(sql, parameters)
 

@@ -11,6 +11,8 @@ from dsdb.driver.values import Description
 from dsdb.errors import InterfaceError
 
 if TYPE_CHECKING:
+    from string.templatelib import Template
+
     import pandas as pd
     import polars
     import pyarrow as pa
@@ -54,7 +56,7 @@ class AsyncCursor:
     def row_factory(self, factory: RowFactory | None) -> None:
         self._blocking.row_factory = factory
 
-    async def execute(self, sql: str, parameters: Parameters | None = NO_PARAMETERS) -> "AsyncCursor":
+    async def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> "AsyncCursor":
         """Run a statement, and return this cursor."""
         await self._connection.call(self._blocking.execute, sql, parameters)
         return self
@@ -139,7 +141,7 @@ class AsyncCursor:
         )
 
     async def adbc_execute_partitions(
-        self, operation: str, parameters: Parameters | None = None, *, partitions: int | None = None
+        self, operation: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None
     ) -> "tuple[list[bytes], pa.Schema]":
         """Divide a query's result into partitions of one snapshot.  Returns their descriptors, and the schema."""
         return await self._connection.call(self._blocking.adbc_execute_partitions, operation, parameters, partitions=partitions)

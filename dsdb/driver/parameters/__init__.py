@@ -1,1 +1,1 @@
-"""Forms of parameters: names, and many rows for one statement."""
+"""Forms of parameters: names, template strings, and many rows for one statement."""

@@ -8,6 +8,8 @@ Invariants:
 - Apart from that, text in quotes and comments stays as it is, and so do casts and slices.
 - A statement with values for `?` or `$1` means the same in each paramstyle.
 - A name that occurs several times is one parameter.
+
+Not here: template strings (`templates`), whose module is imported at the first of them.
 """
 
 import copy
@@ -17,13 +19,16 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from dsdb.driver.adapt import column_values, is_column, not_a_list
 from dsdb.driver.parameters.bad_rows import of_row
 from dsdb.errors import ProgrammingError
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.scanner import substituted
+
+if TYPE_CHECKING:
+    from string.templatelib import Template
 
 _PLACEHOLDER = re.compile(r"(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s")
 _PERCENT = re.compile(r"%%|%(?:\((?P<name>[^()]+)\))?[sbt](?!\w)")
@@ -45,8 +50,12 @@ class _NoParameters(tuple[Any, ...]):
 NO_PARAMETERS: Sequence[Any] = _NoParameters()
 
 
-def with_numbers(sql: str, parameters: Parameters | None, paramstyle: str = "qmark") -> tuple[str, Sequence[Any]]:
+def with_numbers(sql: "str | Template", parameters: Parameters | None, paramstyle: str = "qmark") -> tuple[str, Sequence[Any]]:
     """Return a statement with the node's placeholders, and its values as a list.  Raises ProgrammingError."""
+    if not isinstance(sql, str):
+        from dsdb.driver.parameters.templates import statement_of
+
+        return statement_of(sql, parameters)
     if parameters is None or parameters is NO_PARAMETERS:
         return sql, ()
     if paramstyle != "qmark":
@@ -60,8 +69,12 @@ def with_numbers(sql: str, parameters: Parameters | None, paramstyle: str = "qma
     return text, _in_order(names, parameters)
 
 
-def with_numbered_rows(sql: str, rows: Iterable[Parameters], paramstyle: str = "qmark") -> tuple[str, Iterable[Sequence[Any]]]:
+def with_numbered_rows(sql: object, rows: Iterable[Parameters], paramstyle: str = "qmark") -> tuple[str, Iterable[Sequence[Any]]]:
     """Do the same for a statement and many rows, all of which are lists or all dictionaries, or for the rows of a frame."""
+    if not isinstance(sql, str):
+        from dsdb.driver.parameters.templates import not_for_many
+
+        raise not_for_many(sql)
     iterator = iter(rows) if isinstance(rows, (list, tuple)) else _rows_of(sql, rows, paramstyle)
     first = next(iterator, None)
     if first is None:
