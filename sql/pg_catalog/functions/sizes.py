@@ -1,7 +1,7 @@
 """Sizes of tables, indexes and databases, from those of their ranges.
 
-    ranges of the table alone       their size
-    ranges with several tables      an estimate from the table's statistics
+    ranges of the table or index alone      their size
+    ranges that it shares with others       an estimate from the table's statistics
 
 Invariants:
 - A size counts one replica, with all versions that time travel can read.  That of a database includes its tables' descriptors.
@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
 from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, tablespace_named
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
@@ -23,6 +23,9 @@ from dsdb.sql.pg_catalog.catalog_view import CatalogView
 from dsdb.sql.pg_catalog.postgres.statistics_rows import BLOCK_BYTES, estimated_bytes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.keys import EVERYTHING, Span, index_prefix, prefix_span, table_prefix
+
+UNKNOWN_WIDTH_BYTES = 8
+"""Of an expression in an index, or a column without statistics."""
 
 
 async def range_sizes(execution: Execution) -> list[tuple[Span, int]]:
@@ -50,8 +53,18 @@ def _indexes_size(view: CatalogView, oid: int) -> int | None:
     table = view.relation(oid)
     if not isinstance(table, TableDescriptor):
         return None
-    prefixes = [index_prefix(table.database_id, table.table_id, index.index_id) for index in table.indexes]
-    return sum(_within(view, prefix_span(prefix)) for prefix in prefixes)
+    return sum(_index_size(view, table, index) for index in table.indexes)
+
+
+def _index_size(view: CatalogView, table: TableDescriptor, index: IndexDescriptor) -> int:
+    """Return the size of a secondary index.  The estimate takes each row to have one entry, with the primary key in it."""
+    if size := _within(view, prefix_span(index_prefix(table.database_id, table.table_id, index.index_id))):
+        return size
+    if table.partition_key is not None or (known := view.execution.services.statistics.of(table)) is None:
+        return 0
+    column_ids = {*[each.column_id for each in (*index.columns, *table.primary.columns)], *index.stored}
+    widths = [UNKNOWN_WIDTH_BYTES if column is None else column.width_bytes for column in map(known.column, column_ids)]
+    return round(known.rows * sum(widths))
 
 
 def _relation_size(view: CatalogView, oid: int, _: str = "main") -> int | None:
@@ -62,8 +75,7 @@ def _relation_size(view: CatalogView, oid: int, _: str = "main") -> int | None:
     if index is None:
         return None
     # The rows of a table are in the index of its primary key, and count as the table's.
-    prefix = index_prefix(index.table.database_id, index.table.table_id, index.index.index_id)
-    return 0 if index.is_primary else _within(view, prefix_span(prefix))
+    return 0 if index.is_primary else _index_size(view, index.table, index.index)
 
 
 def _total_size(view: CatalogView, oid: int) -> int | None:
