@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from sqlglot.expressions import Expr as Expr
     from sqlglot.expressions import Query as Query
     from sqlglot.generators.postgres import PostgresGenerator as PostgresGenerator
+    from sqlglot.parser import binary_range_parser as binary_range_parser
     from sqlglot.parsers.duckdb import DuckDBParser as DuckDBParser
     from sqlglot.tokenizer_core import Token as Token
     from sqlglot.tokenizer_core import TokenType as TokenType
@@ -48,6 +49,7 @@ _EXPORTS = {
     "sqlglot.errors": ("ParseError", "SqlglotError"),
     "sqlglot.expressions": ("Expr", "Query"),
     "sqlglot.generators.postgres": ("PostgresGenerator",),
+    "sqlglot.parser": ("binary_range_parser",),
     "sqlglot.parsers.duckdb": ("DuckDBParser",),
     "sqlglot.tokenizer_core": ("Token", "TokenType"),
 }

@@ -21,7 +21,6 @@ import contextlib
 import copy
 import os
 import sys
-import threading
 import weakref
 from collections.abc import Callable, Sequence
 from enum import Enum
@@ -61,6 +60,7 @@ from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, TransactionBlock, r
 from dsdb.driver.typeobjects import ConnectionExtensions
 from dsdb.driver.wire import FAIL_TRANSACTION, NoticeText, Wire, WireClosedError
 from dsdb.errors import InterfaceError, OperationalError, SessionStateLost, error_of
+from dsdb.interrupt_safe_lock import InterruptSafeLock
 from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execute, Ping, Pong, Rows, Schema, ServerMessage, encode_message
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 
@@ -84,7 +84,7 @@ class Connection(ConnectionExtensions, Notifications):
         self._node = node
         self._io = io
         self._is_closed = False
-        self._lock = threading.RLock()
+        self._lock = InterruptSafeLock(is_reentrant=True)
         # The stream of the running statement, for `cancel`; 0 if none runs.
         self._current_stream = 0
         # The answer that still streams, and its current result.  The references are weak: if both objects are gone, the rest is not needed.

@@ -10,13 +10,13 @@ Invariants:
 
 import socket
 import ssl
-import threading
 from pathlib import Path
 
 from dsdb.driver.passwords import NoPasswordError
 from dsdb.driver.socket_buffers import SendBuffer
 from dsdb.driver.target import Target
 from dsdb.errors import InterfaceError
+from dsdb.interrupt_safe_lock import InterruptSafeLock
 from dsdb.tls.channel import TlsChannel
 from dsdb.tls.contexts import client_context, password_context
 from dsdb.tls.errors import CertificateError, HandshakeError
@@ -36,7 +36,7 @@ class EncryptedSocket:
         self._sent = SendBuffer(sock)
         self._received: list[bytes] = []
         """Bytes that have left the socket, and are not decrypted yet."""
-        self._lock = threading.Lock()
+        self._lock = InterruptSafeLock()
         self._read_bytes = _READ_BYTES
         self._channel = TlsChannel(context, is_server=False, host=host)
         try:

@@ -11,7 +11,6 @@ Invariants:
 """
 
 import math
-import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable
@@ -21,6 +20,7 @@ from dsdb.driver.io import Backoff, Io
 from dsdb.driver.target import Target
 from dsdb.driver.tenants import Leaseholder, NodeDialer, Tenant, find_leaseholder
 from dsdb.errors import Error, InterfaceError, OperationalError, SessionStateLost
+from dsdb.interrupt_safe_lock import InterruptSafeLock
 
 SIZE_MAX = 10
 WAIT_S = 30.0
@@ -38,7 +38,7 @@ class Lender:
     def __init__(self, connect: Callable[[], Connection], target: Target, io: Io, size_max: int) -> None:
         self._connect, self._dialer, self._io, self._size_max = connect, NodeDialer(target, io), io, size_max
         self._overloads, self._connects = Backoff(), Backoff()
-        self._lock = threading.Lock()
+        self._lock = InterruptSafeLock()
         self.is_closed = False
         self._free: list[Connection] = []
         """The one used last comes last."""

@@ -13,7 +13,6 @@ import select
 import socket
 import struct
 import sys
-import threading
 import time
 from typing import TYPE_CHECKING
 
@@ -24,6 +23,7 @@ from dsdb.driver.passwords import password_for
 from dsdb.driver.socket_buffers import ReceiveBuffer, SendBuffer
 from dsdb.driver.target import Target
 from dsdb.errors import DatabaseError, OperationalError, error_of
+from dsdb.interrupt_safe_lock import InterruptSafeLock
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import SQL_MAGIC
 from dsdb.protocol.messages import (
@@ -154,7 +154,7 @@ class Wire:
         self._encrypted: EncryptedSocket | None = None
         self._received = ReceiveBuffer(sock)
         self._send_all = SendBuffer(sock).send
-        self._send_lock = threading.Lock()
+        self._send_lock = InterruptSafeLock()
         self._read_at = -math.inf
         self.side = ClientSide()
         self.notices: list[NoticeText] = []

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.trees import Fact
 from dsdb.sql.text.scanner import substituted, unquoted, written
-from dsdb.sqlglot_copy import DuckDB, DuckDBParser, ParseError, SqlglotError, Token, TokenType, exp
+from dsdb.sqlglot_copy import DuckDB, DuckDBParser, ParseError, SqlglotError, Token, TokenType, binary_range_parser, exp
 
 if TYPE_CHECKING:
     import duckdb  # a client needs only the trees, and does not load it
@@ -147,6 +147,9 @@ class _Parser(DuckDBParser):
     FUNCTIONS: ClassVar[Any] = {}
     FUNCTION_PARSERS: ClassVar[Any] = {name: DuckDBParser.FUNCTION_PARSERS[name] for name in _SPECIAL_CALLS}
     ARRAY_CONSTRUCTORS: ClassVar[Any] = {"ARRAY": exp.Array}
+    # sqlglot would turn these forms into its classes for functions too.
+    EXTRACT_FUNCTIONS: ClassVar[Any] = {}
+    RANGE_PARSERS: ClassVar[Any] = {**DuckDBParser.RANGE_PARSERS, TokenType.SIMILAR_TO: binary_range_parser(exp.SimilarTo)}
     ADD_JOIN_ON_TRUE = False
     retreats_left = 0
 

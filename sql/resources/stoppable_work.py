@@ -4,7 +4,7 @@
     any thread       work.stop()  ───────────────────────┘   raises it there, between two instructions
 
 Invariants:
-- The exception comes only from within `run`, and never while the thread imports, finalises an object, or counts memory.
+- The exception comes only from within `run`, and never while the thread imports, finalises an object, counts memory or takes a lock.
 - The function must not change what outlives it, except by single assignments.
 - A call into a compiled library ends first.  Limits on the sizes of values bound these.
 """
@@ -12,7 +12,10 @@ Invariants:
 import ctypes
 import threading
 from collections.abc import Callable
+from opcode import opmap
+from types import FrameType
 
+from dsdb.interrupt_safe_lock import InterruptSafeLock
 from dsdb.low_level import Optimisation, is_usable
 from dsdb.thread_frames import frames_of_thread
 
@@ -44,7 +47,7 @@ class StoppableWork:
     __slots__ = ("_is_stopped", "_lock", "_thread")
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = InterruptSafeLock()
         """Keeps the thread within `run` while an exception is sent to it."""
         self._thread: int | None = None
         self._is_stopped = False
@@ -85,4 +88,10 @@ class StoppableWork:
                         ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread or 0), ctypes.py_object(WorkStopped))
                     return True
                 is_safe &= frame.f_code.co_name != "__del__" and not frame.f_globals.get("__name__", "").startswith(_UNSAFE_MODULES)
+                is_safe &= not _is_entering_block(frame)
             return False
+
+
+def _is_entering_block(frame: FrameType) -> bool:
+    """Tell whether a frame calls the `__enter__` of a `with` block.  An exception right after that call would skip `__exit__`."""
+    return frame.f_code.co_code[frame.f_lasti - 2] == opmap["LOAD_SPECIAL"]

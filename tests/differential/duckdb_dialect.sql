@@ -52,3 +52,6 @@ SELECT year(v), isoyear(v), v::text, (v + INTERVAL 1 HOUR)::text, date_diff('mon
 CREATE TABLE padded (a char(3), b character varying(3), c char); INSERT INTO padded VALUES ('a', 'b', 'cd'); FROM padded
 SELECT yearweek(v), strftime(v, '%Y %y %G') FROM (SELECT DATE '0001-01-01' - 4000 AS v UNION ALL SELECT DATE '2021-01-01')
 SELECT (-0.05)::decimal(2, 2) || '', [0.5::decimal(2, 2)]::text, 0.5::text
+SELECT 'abc' SIMILAR TO 'a.c', 'abc' NOT SIMILAR TO 'a'
+SELECT extract(dow FROM DATE '2026-03-01'), extract(weekday FROM DATE '2026-03-02'), extract('dayofweek' FROM DATE '2026-03-03')
+SELECT 3 AS n UNION SELECT 1 UNION SELECT 2 ORDER BY 1 LIMIT 2

@@ -89,6 +89,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.load_control",), "chooses the slots of admission and the share of long work"),
     (("dsdb.timeline",), "all layers mark what a statement waits for"),
     (("dsdb.thread_frames",), "the watchdog and cancellations look at other threads"),
+    (("dsdb.interrupt_safe_lock",), "for the driver's Ctrl-C and the node's cancellations"),
     (("dsdb.chance",), "random numbers apart from those of the program"),
     (("dsdb.sqlglot_copy", "dsdb.large_imports"), "these load the modules of sqlglot and of a node"),
     (("dsdb.low_level",), "the switches of optimisations, which all layers read"),

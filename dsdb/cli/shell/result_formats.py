@@ -315,7 +315,9 @@ class _Sink(io.RawIOBase):
         return size
 
     def flush(self) -> None:
-        self._out.flush()
+        # The garbage collector also calls this, perhaps after the file was closed.
+        if not self._out.closed:
+            self._out.flush()
 
 
 def _pages(chunks: Iterable[list[tuple[Any, ...]]]) -> Iterator[list[tuple[Any, ...]]]:

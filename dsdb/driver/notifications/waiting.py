@@ -4,12 +4,12 @@ import contextlib
 import math
 import selectors
 import socket
-import threading
 import time
 from collections.abc import Generator, Iterator
 
 from dsdb.driver.notifications.backlog import Notify
 from dsdb.driver.wire import Wire
+from dsdb.interrupt_safe_lock import InterruptSafeLock
 
 WAIT_S = 0.1
 """Longest wait at the socket, because another thread or task may receive notifications with the answer to its statement."""
@@ -19,7 +19,7 @@ class Notifications:
     """The methods of a connection that return notifications."""
 
     _wire: Wire
-    _lock: threading.RLock
+    _lock: InterruptSafeLock
 
     def _check_open(self) -> None:
         raise NotImplementedError

@@ -24,6 +24,7 @@ class _Generator(PostgresGenerator):
     TRANSFORMS: ClassVar = {
         **PostgresGenerator.TRANSFORMS,
         exp.Operator: lambda self, node: f"{self.sql(node, 'this')} {node.args['operator']} {self.sql(node, 'expression')}",
+        exp.HexString: lambda _, node: f"x'{node.name}'",
         PrefixOperator: lambda self, node: f"{node.args['operator']} {self.sql(node, 'this')}",
         CurrentOf: lambda self, node: f"CURRENT OF {self.sql(node, 'this')}",
         UserOperator: lambda self, node: f"{self.sql(node, 'this')} {node.written_symbol} {self.sql(node, 'expression')}".lstrip(),

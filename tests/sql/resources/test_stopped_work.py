@@ -129,6 +129,31 @@ def test_an_exception_never_arrives_after_the_work():
         sys.setswitchinterval(interval)
 
 
+def test_work_that_is_stopped_while_it_waits_for_a_lock_does_not_keep_it():
+    work, lock, began = StoppableWork(), threading.Lock(), []
+
+    def wait_and_spin():
+        began.append(True)
+        with lock:
+            pass
+        while True:
+            time.sleep(0.001)
+
+    def run():
+        with pytest.raises(WorkStopped):
+            work.run(wait_and_spin)
+
+    with lock:
+        (thread := threading.Thread(target=run, daemon=True)).start()
+        while not (began and stoppable_work._is_entering_block(sys._current_frames()[thread.ident])):
+            time.sleep(0.001)
+        assert work._interrupt()
+    work.stop()
+    thread.join(PATIENCE_S)
+    assert not thread.is_alive()
+    assert not lock.locked()
+
+
 def test_a_long_text_is_analysed_in_pieces(monkeypatch):
     text = "./a ~b <i>The cats</i>.. sat-on  a.org/x\n ~c " * 40
     texts = [text, text.replace("..", ""), " " + text]
