@@ -75,7 +75,7 @@ def _cannot_fail(query: Select, scope: Scope) -> bool:
     """Tell whether a SELECT only joins stored tables and filters them, by conditions that raise no error."""
     if not query.is_plain or query.is_star or is_grouped(query) or not all(isinstance(each, TableInput) for each in query.items):
         return False
-    tables = [scope.planning.sources[each.name] for each in query.items]
+    tables = [scope.planning.sources[each.name] for each in query.items if isinstance(each, TableInput)]
     conditions = [each for each in (query.where, *[join.on for join in query.joins]) if each is not None]
     conditions += [each for table in tables for each in table.conditions()]
     return all(each.is_stored and each.tree is None for each in tables) and all(map(is_harmless, conditions))
