@@ -175,6 +175,10 @@ class Slot:
         self._digit_uses = 0
         """Counts the nodes whose types have the literal's number of digits."""
 
+    def __deepcopy__(self, _memo: object) -> "Slot":
+        # sqlglot copies a tree with its facts.  The steps and pins of a copied slot would never reach the plan.
+        return self
+
     @property
     def is_open(self) -> bool:
         """Whether the statement is still being bound."""
