@@ -24,6 +24,7 @@ import sys
 import weakref
 from collections.abc import Callable, Sequence
 from enum import Enum
+from string.templatelib import Template
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
@@ -65,8 +66,6 @@ from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execu
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 
 if TYPE_CHECKING:
-    from string.templatelib import Template
-
     import polars
     import pyarrow as pa
 
@@ -242,7 +241,7 @@ class Connection(ConnectionExtensions, Notifications):
         """Version of that node."""
         return self._wire.welcome.server_version
 
-    def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> Cursor:
+    def execute(self, sql: str | Template, parameters: Parameters | None = NO_PARAMETERS) -> Cursor:
         """Run a statement on a new cursor, and return the cursor.  sql, parameters: as for `Cursor.execute`."""
         return self.cursor().execute(sql, parameters)
 
@@ -260,7 +259,7 @@ class Connection(ConnectionExtensions, Notifications):
         return function
 
     def scan_polars(
-        self, sql: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None
+        self, sql: str | Template, parameters: Parameters | None = None, *, partitions: int | None = None
     ) -> "polars.LazyFrame":
         """Return a lazy Polars frame of a query at the present snapshot.  The nodes apply its choice of columns and its simple filters.
 
@@ -275,7 +274,7 @@ class Connection(ConnectionExtensions, Notifications):
         return lazy_frame(Reader(Connection, self._target, settings), found)
 
     def scan_dask(
-        self, sql: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None, send_password: bool = False
+        self, sql: str | Template, parameters: Parameters | None = None, *, partitions: int | None = None, send_password: bool = False
     ) -> Any:
         """Return a frame of Dask, whose workers connect as this user and read only the columns that they need.
 

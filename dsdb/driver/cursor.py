@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
+from string.templatelib import Template
 from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
@@ -31,8 +32,6 @@ with deferrable_imports():
     from dsdb.files.client_columns import for_clients
 
 if TYPE_CHECKING:
-    from string.templatelib import Template
-
     import pandas as pd
     import polars
     import pyarrow as pa
@@ -144,7 +143,7 @@ class Cursor:
         """The command tag of the last statement, for example `INSERT 0 3`."""
         return self._result.tag if self._result is not None else None
 
-    def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> "Cursor":
+    def execute(self, sql: str | Template, parameters: Parameters | None = NO_PARAMETERS) -> "Cursor":
         """Run a statement, and return this cursor.
 
         sql: a str, or a template string, which has its parameters within it: `t"SELECT {value}"`.  There, `{name:i}` is a quoted name,
@@ -424,7 +423,7 @@ class Cursor:
         return self._row_count
 
     def adbc_execute_partitions(
-        self, operation: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None
+        self, operation: str | Template, parameters: Parameters | None = None, *, partitions: int | None = None
     ) -> "tuple[list[bytes], pa.Schema]":
         """Divide a query's result into partitions of one snapshot.  Returns their descriptors, and the schema.
 
@@ -439,7 +438,7 @@ class Cursor:
         self._take(self._connection.open_partition(partition))
         return self
 
-    def copy(self, sql: "str | Template", file: IO[bytes] | IO[str] | None = None) -> int:
+    def copy(self, sql: str | Template, file: IO[bytes] | IO[str] | None = None) -> int:
         """Run a COPY statement, and return the number of rows.  Files are read and written by this process, not by a node.
 
         sql: a str or a template string.  file: a binary or text file object for STDIN or STDOUT.

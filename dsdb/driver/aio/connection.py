@@ -12,6 +12,7 @@ import contextlib
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from enum import Enum
+from string.templatelib import Template
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
@@ -34,8 +35,6 @@ from dsdb.errors import OperationalError
 from dsdb.sql.ports.transaction_status import TransactionStatus
 
 if TYPE_CHECKING:
-    from string.templatelib import Template
-
     import pyarrow as pa
 
 
@@ -116,7 +115,7 @@ class AsyncConnection:
         """Return a new cursor."""
         return AsyncCursor(self, self._blocking.cursor(row_factory=row_factory))
 
-    async def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> AsyncCursor:
+    async def execute(self, sql: str | Template, parameters: Parameters | None = NO_PARAMETERS) -> AsyncCursor:
         """Run a statement on a new cursor, and return the cursor."""
         return await self.cursor().execute(sql, parameters)
 

@@ -1,6 +1,7 @@
 """A cursor for event loops.  Its methods do what those of `dsdb.driver.cursor.Cursor` do."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from string.templatelib import Template
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -11,8 +12,6 @@ from dsdb.driver.values import Description
 from dsdb.errors import InterfaceError
 
 if TYPE_CHECKING:
-    from string.templatelib import Template
-
     import pandas as pd
     import polars
     import pyarrow as pa
@@ -56,7 +55,7 @@ class AsyncCursor:
     def row_factory(self, factory: RowFactory | None) -> None:
         self._blocking.row_factory = factory
 
-    async def execute(self, sql: "str | Template", parameters: Parameters | None = NO_PARAMETERS) -> "AsyncCursor":
+    async def execute(self, sql: str | Template, parameters: Parameters | None = NO_PARAMETERS) -> "AsyncCursor":
         """Run a statement, and return this cursor."""
         await self._connection.call(self._blocking.execute, sql, parameters)
         return self
@@ -141,7 +140,7 @@ class AsyncCursor:
         )
 
     async def adbc_execute_partitions(
-        self, operation: "str | Template", parameters: Parameters | None = None, *, partitions: int | None = None
+        self, operation: str | Template, parameters: Parameters | None = None, *, partitions: int | None = None
     ) -> "tuple[list[bytes], pa.Schema]":
         """Divide a query's result into partitions of one snapshot.  Returns their descriptors, and the schema."""
         return await self._connection.call(self._blocking.adbc_execute_partitions, operation, parameters, partitions=partitions)

@@ -19,16 +19,14 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, TypeAlias
+from string.templatelib import Template
+from typing import Any, TypeAlias
 
 from dsdb.driver.adapt import column_values, is_column, not_a_list
 from dsdb.driver.parameters.bad_rows import of_row
 from dsdb.errors import ProgrammingError
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.scanner import substituted
-
-if TYPE_CHECKING:
-    from string.templatelib import Template
 
 _PLACEHOLDER = re.compile(r"(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s")
 _PERCENT = re.compile(r"%%|%(?:\((?P<name>[^()]+)\))?[sbt](?!\w)")
@@ -50,7 +48,7 @@ class _NoParameters(tuple[Any, ...]):
 NO_PARAMETERS: Sequence[Any] = _NoParameters()
 
 
-def with_numbers(sql: "str | Template", parameters: Parameters | None, paramstyle: str = "qmark") -> tuple[str, Sequence[Any]]:
+def with_numbers(sql: str | Template, parameters: Parameters | None, paramstyle: str = "qmark") -> tuple[str, Sequence[Any]]:
     """Return a statement with the node's placeholders, and its values as a list.  Raises ProgrammingError."""
     if not isinstance(sql, str):
         from dsdb.driver.parameters.templates import statement_of
