@@ -157,8 +157,9 @@ def possibly_stored(reader: Reader, keys: Sequence[bytes]) -> set[bytes]:
     if len(keys) < _RULED_OUT_MIN:
         return set(keys)
     ascending, found, at, taken = sorted(keys), set[bytes](), 0, 1
-    while at < len(ascending):
-        following = bisect_left(ascending, user_key_of(reader.empty_until(DELTA, ascending[at], NO_USER_KEY)), at)
+    end = max([key + SUFFIXES_END for key in keys])
+    while at < len(ascending) and (first := reader.empty_until(DELTA, ascending[at], end)) < end:
+        following = bisect_left(ascending, user_key_of(first), at)
         # While the seeks rule out little, take ever more keys without one.
         taken = 1 if following - at >= _RULED_OUT_MIN else _RULED_OUT_MIN * taken
         at = following + taken

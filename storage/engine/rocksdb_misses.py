@@ -22,7 +22,7 @@ from rocksdict import Options, Rdict
 from dsdb.storage.engine.cache_misses import DiskTimes, MissGuard, Place, ScanStart
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES
-from dsdb.storage.engine.rocksdb_reads import SKIPPED_MAX, bounded_by
+from dsdb.storage.engine.rocksdb_reads import skipping_few
 
 KEYS_AT_ONCE = 4
 """Keys of one get.  Their values are in memory together, and may be large."""
@@ -94,9 +94,7 @@ class RocksGuard(MissGuard):
         """Move an iterator over some entries.  Before each move, yield the keys that must be cached for it."""
         start, end, rows, reverse = scan
         yield from seek_keys(family, end if reverse else start)
-        options, size_bytes, first = bounded_by(end), 0, b""
-        options.set_max_skippable_internal_keys(SKIPPED_MAX)
-        iterator = self._families[family].iter(options)
+        iterator, size_bytes, first = self._families[family].iter(skipping_few(end)), 0, b""
         (iterator.seek_for_prev if reverse else iterator.seek)(end if reverse else start)
         for steps in range(rows):
             if not iterator.valid() or size_bytes >= SCAN_CHUNK_BYTES or (key := iterator.key()) < start:

@@ -76,9 +76,12 @@ SAME_PREFIX: Final = same_prefix()
 the end of the prefix, instead of walking over deleted entries after it."""
 
 
-def skipping_few() -> ReadOptions:
-    """Return options for seeks across prefixes.  They fail after SKIPPED_MAX deleted entries (`has_skipped_too_many`)."""
-    options = total_order()
+def skipping_few(end: bytes | None = None) -> ReadOptions:
+    """Return options for seeks across prefixes.  They fail after SKIPPED_MAX deleted entries (`has_skipped_too_many`).
+
+    end: as in `bounded_by`.
+    """
+    options = total_order() if end is None else bounded_by(end)
     options.set_max_skippable_internal_keys(SKIPPED_MAX)
     return options
 

@@ -35,6 +35,7 @@ from dsdb.storage.engine.rocksdb_reads import (
     seek,
     seek_back,
     seek_onwards,
+    skipping_few,
     values_at,
 )
 
@@ -75,6 +76,8 @@ class KnownGaps(msgspec.Struct, eq=False):
     """End, start and result of each gap, ascending."""
     _size_bytes: int = 0
     _is_closed: bool = False
+    needs_bound: tuple[bytes, bytes] = (_BEYOND, b"")
+    """Covers the spans in which only a seek with an upper bound has succeeded.  It is a hint, and decides no result."""
 
     def get(self, start: bytes) -> Found | Literal[False]:
         """Return the result of a seek; False if it is not known."""
@@ -98,6 +101,10 @@ class KnownGaps(msgspec.Struct, eq=False):
         gaps[at : at + is_known] = [(end, start, found)]
         if not is_known:
             self._size_bytes += _GAP_BYTES + len(start) + len(end) + (0 if found is None else len(found[1]))
+
+    def note_bounded(self, start: bytes, end: bytes) -> None:
+        """Add a span to `needs_bound`."""
+        self.needs_bound = min(self.needs_bound[0], start), max(self.needs_bound[1], end)
 
     def close(self) -> None:
         """Forget all gaps, for good."""
@@ -171,11 +178,15 @@ class State(msgspec.Struct, eq=False):
         return self._first_below(family, start, end) if found is False else found
 
     def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
-        """Return the first key of [start, end), or `end`; `start` if many deleted entries follow it, or a slow disk has it."""
-        if family is _DELTA:
-            found = self._seek_onwards(self._idle_probes, SKIPPING_FEW, family, start)
-        else:
-            found = self._pooled_seek([], SKIPPING_FEW, family, seek, start, end)
+        """Return the first key of [start, end), or `end`; `start` if many deleted entries come first, or a slow disk has them."""
+        gaps = self._gaps[_DELTA]
+        is_pooled = family is _DELTA and not gaps.needs_bound[0] <= start < gaps.needs_bound[1]
+        found = self._seek_onwards(self._idle_probes, SKIPPING_FEW, family, start) if is_pooled else False
+        if found is False:
+            # A pooled iterator has no bound, so it also gives up among deleted entries that lie beyond `end`, as in the next table.
+            found = self._pooled_seek([], skipping_few(end), family, seek_onwards, start, False)
+            if is_pooled and found is None:
+                gaps.note_bounded(start, end)
         return start if found is False else end if found is None else min(found[0], end)
 
     def _seek_onwards(self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, start: bytes) -> Found | Literal[False]:
@@ -192,7 +203,7 @@ class State(msgspec.Struct, eq=False):
     ) -> Found | Literal[False]:
         """Read the first row with an iterator of a pool.  Return False if it has given up, as among deleted entries."""
         if (guard := self._guard).is_on:
-            if options is SKIPPING_FEW:
+            if _is_probe(options):
                 if not all(guard.is_cached(family, key) for key in seek_keys(family, start)):
                     return False  # this seek would read a block of each level, only to save reads that the filters mostly answer
             elif options is not SAME_PREFIX or self._frozen is not None:
@@ -211,7 +222,7 @@ class State(msgspec.Struct, eq=False):
             if iterator is None:
                 iterator = self._live_iterator(family, options)
             if iterator is None:
-                if options is SKIPPING_FEW:
+                if _is_probe(options):
                     return False  # a frozen iterator has no such limit
                 with self._frozen_lock:
                     return read(self._frozen_iterator(family), start, argument)
@@ -330,3 +341,8 @@ class State(msgspec.Struct, eq=False):
     def _frozen_iterator(self, family: Family) -> rocksdict.RdictIter:
         assert self._frozen is not None, "not frozen"
         return self._frozen[family]
+
+
+def _is_probe(options: ReadOptions) -> bool:
+    """Tell whether some options are those of `empty_until`, which may give up."""
+    return options is not TOTAL_ORDER and options is not SAME_PREFIX

@@ -123,6 +123,23 @@ def test_deleted_entries_of_the_delta_hide_no_newer_row(table: Table) -> None:
     assert [key for found, _ in rows.scan(Span(keys[0], keys[-1] + b"\x00"), NOW) for key in found] == keys[:-1]
 
 
+def test_deleted_entries_of_the_next_table_do_not_slow_reads(table: Table) -> None:
+    keys, batch = sorted(table.rows), table.engine.new_batch()
+    for number in range(1_000):
+        batch.delete(Family.DELTA, SPAN.end + number.to_bytes(8))
+    table.engine.write(batch)
+    assert table.engine.empty_until(Family.DELTA, SPAN.start, SPAN.end + b"\xff") == SPAN.start
+    rows = FoldedRows(Blocks(reader := Counting(table.engine), ColumnCache()))
+    assert rows.get_many(keys[::100], NOW) == list(map(table.rows.get, keys[::100]))
+    assert reader.delta_reads == 1
+    for start, end in [(keys[9], keys[12]), (keys[500], keys[501]), (keys[10], keys[11])]:
+        assert mvcc.is_surely_empty(table.engine, Span(start, end))
+    mvcc.put(batch := table.engine.new_batch(), keys[10], Timestamp(500), None)
+    table.engine.write(batch)
+    assert mvcc.is_surely_empty(table.engine, Span(keys[11], keys[12]))
+    assert not mvcc.is_surely_empty(table.engine, Span(keys[9], keys[12]))
+
+
 def test_cached_pages_of_columns_give_the_garbage_collector_no_work(table: Table) -> None:
     blocks = Blocks(table.engine, cache := ColumnCache())
     run = blocks.entry_at(SPAN.start).runs[0]
