@@ -21,12 +21,16 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.format.directory_entry import PAGE_STEP, BlockEntry
 from dsdb.storage.columnar.format.key_run import Places
 from dsdb.storage.columnar.format.pages import NUMBER_READERS, ONE_PAGE, Encoding, Page, read_bounds
 from dsdb.storage.encoding.row_batches import joined_rows
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 _AS_BYTES = {"f": "4s", "d": "8s", "iiq": "16s"}
 """Fixed columns whose chunks have the bytes of the row's head already."""
@@ -37,6 +41,8 @@ ROWS_FOR_PAGE = 12
 COMPILED_COLUMNS_MAX, WIDE_FEW_ROWS = 128, 16
 """Compiling the loop holds the event loop for 0.3 ms a column.  So a wider layout compiles it only for reads of so few rows."""
 
+_PageRows: TypeAlias = Places | slice
+"""Rows of one page.  Those of a scan are adjacent, and a slice spares copying them."""
 _Stripes: TypeAlias = dict[int, tuple[object, ...]]
 _Build: TypeAlias = Callable[[Sequence[int], Mapping[int, Page], _Stripes, int, Sequence[int]], list[bytes]]
 """Rows, pages by slot, and the fields `stripes`, `least_shift` and `columns` of a `RowBuilder` ─▶ values."""
@@ -133,7 +139,7 @@ class RowBuilder(msgspec.Struct, gc=False):
         """Return the stored values of at least one row.  They should ascend or descend.  Raises KeyError if a page is missing."""
         if len(rows) <= (WIDE_FEW_ROWS if self.is_wide else FEW_ROWS) + ROWS_FOR_PAGE * (abs(rows[-1] - rows[0]) >> self.least_shift):
             return self.build(rows, pages, self.stripes, self.least_shift, self.columns)
-        shape, places = self.shape, np.arange(rows.start, rows.stop, rows.step) if isinstance(rows, range) else np.array(rows, np.int64)
+        shape, places = self.shape, rows if isinstance(rows, range) and rows.step == 1 else np.array(rows, np.int64)
         heads = np.zeros((len(rows), shape.head_bytes), np.uint8)
         heads[:, :LAYOUT_ID_BYTES] = list(shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little"))
         tails: list[pa.Array] = []
@@ -156,14 +162,21 @@ class RowBuilder(msgspec.Struct, gc=False):
         return joined_rows(shape, heads, tails)
 
 
-def _by_page(rows: Places, shift: int) -> list[tuple[int, slice, Places]]:
+def _by_page(rows: Places | range, shift: int) -> Sequence[tuple[int, slice, _PageRows]]:
     """Divide rows where their page changes.  Return for each piece its page, its place among the rows, and its rows within the page."""
+    if isinstance(rows, range):
+        pieces = []
+        for number in range(rows[0] >> shift, (rows[-1] >> shift) + 1):
+            first = number << shift
+            begin, end = max(rows.start, first), min(rows.stop, first + (1 << shift))
+            pieces.append((number, slice(begin - rows.start, end - rows.start), slice(begin - first, end - first)))
+        return pieces
     numbers, within = rows >> shift, rows & (1 << shift) - 1
     cuts = [0, *(np.flatnonzero(numbers[1:] != numbers[:-1]) + 1).tolist(), len(rows)]
     return [(numbers.item(begin), slice(begin, end), within[begin:end]) for begin, end in pairwise(cuts)]
 
 
-def _fixed_values(page: Page, rows: Places, width: int) -> npt.NDArray[np.uint8]:
+def _fixed_values(page: Page, rows: _PageRows, width: int) -> npt.NDArray[np.uint8]:
     """Return values as they stand in the heads of their rows, one in each row of a matrix; anything for NULL."""
     if page.encoding is not Encoding.INTEGERS:
         raw: npt.NDArray[np.uint8] = np.frombuffer(page.data, np.uint8).reshape(page.rows, -1)[rows, :width]
@@ -174,8 +187,9 @@ def _fixed_values(page: Page, rows: Places, width: int) -> npt.NDArray[np.uint8]
     return words.view(np.uint8)[:, :width]
 
 
-def _texts(page: Page, rows: Places, valid: npt.NDArray[np.uint8] | None) -> pa.Array:
+def _texts(page: Page, rows: _PageRows, valid: npt.NDArray[np.uint8] | None) -> pa.Array:
     """Return values of variable length; empty ones for NULL."""
     values = pa.Array.from_buffers(pa.binary(), len(page.offsets) // 4 - 1, [None, pa.py_buffer(page.offsets), pa.py_buffer(page.data)])
     at = page.number_array()[rows] if page.encoding is Encoding.DICTIONARY else rows
-    return values.take(pa.array(at)) if valid is None else values.take(pa.array(at, mask=valid == 0)).fill_null(b"")
+    found = values[at] if isinstance(at, slice) else values.take(pa.array(at))
+    return found if valid is None else pc.if_else(pa.array(valid.view(np.bool_)), found, b"")

@@ -219,6 +219,19 @@ def rows_of_two_layouts(draw: st.DrawFn) -> tuple[dict[int, RowLayout], dict[byt
     return layouts, rows
 
 
+@settings(few, max_examples=15)
+@given(st.lists(COLUMN_SHAPES, min_size=1, max_size=5), st.data())
+def test_many_adjacent_rows_are_built_across_pages(shapes: list[dict[str, Any]], data: st.DataObject) -> None:
+    layout = RowLayout(layout_id=1, columns=tuple([LayoutColumn(column_id=number, **shape) for number, shape in enumerate(shapes)]))
+    drawn = data.draw(st.lists(st.tuples(*map(column_datums, layout.columns)), min_size=1, max_size=5))
+    values = random.Random(1).choices([codec_for(layout).encode(row) for row in drawn], k=1_200)
+    with mock.patch.object(pages, "PAGE_BYTES", 512):
+        blocks = Blocks(folded({b"k%04d" % number: value for number, value in enumerate(values)}, {1: layout}))
+    [entry] = blocks.entries(SPAN)
+    for rows in (range(1_200), range(129, 1_153), range(1_199, 0, -1)):
+        assert blocks.row_values(entry, rows) == [values[row] for row in rows]
+
+
 @pytest.mark.long
 @settings(few, max_examples=40)
 @given(rows_of_two_layouts())
