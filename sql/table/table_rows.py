@@ -182,7 +182,8 @@ class TableRows:
 
         decode: Decode
         if self.table.layouts:
-            decode = row_decoder(self._layouts, self.layout.columns, self._defaults, referring)
+            target = [column if at in wanted else None for at, column in enumerate(self.layout.columns)]
+            decode = row_decoder(self._layouts, target, self._defaults, referring)
         else:
             decode = self._codec.decoder([at if at in wanted else None for at in range(len(self.layout.columns))], referring)
         return decode

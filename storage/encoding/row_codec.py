@@ -158,9 +158,12 @@ def decode_batches(
 
 
 def row_decoder(
-    layouts: Mapping[int, RowLayout], target: Sequence[LayoutColumn], defaults: Mapping[int, Datum], referring: Decode | None = None
+    layouts: Mapping[int, RowLayout], target: Sequence[LayoutColumn | None], defaults: Mapping[int, Datum], referring: Decode | None = None
 ) -> Decode:
-    """Return a function that decodes the columns of `target` from a row value of any of the layouts, as `decode_batches` does."""
+    """Return a function that decodes the columns of `target` from a row value of any of the layouts, as `decode_batches` does.
+
+    It gives NULL in the places where the target has None.
+    """
     readers: dict[bytes, Callable[[bytes], tuple[Datum, ...]]] = {}
 
     def decode(value: bytes) -> tuple[Datum, ...]:
@@ -194,11 +197,12 @@ _ONE_BY_ONE_MAX = 64
 """Up to this number of rows, decoding each is faster than array operations, which cost some 0.4 ms for any number of rows."""
 
 
-def _row_reader(codec: RowCodec, target: Sequence[LayoutColumn], defaults: Mapping[int, Datum]) -> Callable[[bytes], tuple[Datum, ...]]:
+def _row_reader(codec: RowCodec, target: Sequence[LayoutColumn | None], defaults: Mapping[int, Datum]) -> Decode:
     """Return a function that decodes the columns of `target` from a row value."""
-    positions = [codec.position_of(column) for column in target]
+    positions = [None if column is None else codec.position_of(column) for column in target]
     decode = codec.decoder(positions)
-    filled = [(at, defaults[each.column_id]) for at, each in enumerate(target) if positions[at] is None and each.column_id in defaults]
+    missing = {at: each.column_id for at, each in enumerate(target) if each is not None and positions[at] is None}
+    filled = [(at, defaults[column_id]) for at, column_id in missing.items() if column_id in defaults]
 
     def read(value: bytes) -> tuple[Datum, ...]:
         row = list(decode(value))

@@ -89,7 +89,7 @@ def _lookup_of(join: NestedLoop) -> _Lookup | None:
         (limit and is_filtered) or (join.kind is JoinKind.LEFT and (is_filtered or Keep in map(type, steps)))
     ):
         return None
-    return _Lookup(join, inner, [Keep(inner.conditions), *steps], limit) if is_quick(inner.conditions, inner.columns) else None
+    return _Lookup(join, inner, steps, limit) if is_quick(inner.conditions, inner.columns) else None
 
 
 class _Lookup:
@@ -97,8 +97,9 @@ class _Lookup:
 
     def __init__(self, join: NestedLoop, scan: Scan, steps: Sequence[RowStep], limit: int | None) -> None:
         self._reader, self._limit, self._is_point = ScanReader(scan), limit, scan.access.is_point
-        nulls = (None,) * len(join.inner.columns)
-        self.match = Match((Convert(self._reader.decode, scan.columns), *steps), join.arguments, join.kind, nulls)
+        decode, first = Convert(self._reader.decode, scan.columns), self._reader.keep_stored()
+        own = (first, decode) if first else (decode, Keep(scan.conditions))
+        self.match = Match((*own, *steps), join.arguments, join.kind, (None,) * len(join.inner.columns))
         self._expected = scan.estimate.rows / max(scan.share, 1e-9)
         """The rows of a span."""
         self._lookups_for = compile_lookups(scan)

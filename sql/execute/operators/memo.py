@@ -15,10 +15,11 @@ import msgspec
 from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.pipeline import RowsOf
 from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.resources.memory_budget import size_of_rows
 from dsdb.sql.table.table_rows import Row
 
+START_COST = 10
+"""What starting a run counts against a budget.  A run in lockstep takes some 30 µs beside its reads."""
 MEMO_BYTES_MAX = 1 << 20
 """A larger memo is emptied.  Equal arguments often come together, so the new entries are the more useful ones."""
 MISSES_FOR_HIT = 8
@@ -58,7 +59,7 @@ def inner_rows_of(rows_of: RowsOf, after: int, *, is_memoised: bool, is_closed: 
     """
 
     async def inner_rows(given: Row, run: Run, wanted: int) -> Sequence[Row]:
-        if run.meter.spend(int(RUN_COST)):
+        if run.meter.spend(START_COST):
             await run.pause()
         return await rows_of(run.with_arguments(given, after), wanted)
 
@@ -80,7 +81,7 @@ def _memoised(rows_of: RowsOf, after: int, *, is_closed: bool) -> InnerRows:
             if is_new := key not in memo.rows:
                 memo.pending.add(key)
         try:
-            if run.meter.spend(int(RUN_COST)):
+            if run.meter.spend(START_COST):
                 await run.pause()
             rows = await rows_of(run.with_arguments(given, after), wanted)
         finally:

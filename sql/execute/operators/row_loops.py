@@ -49,6 +49,12 @@ class Keep(msgspec.Struct, frozen=True):
     scalars: Sequence[Scalar]
 
 
+class KeepStored(Keep, frozen=True):
+    """Does the same for a stored value, and leaves that as it is.  tested: decodes only the columns that the conditions name."""
+
+    tested: Convert
+
+
 class Compute(msgspec.Struct, frozen=True):
     """Replaces a row by some values.  columns: their names.  keeps_row: they follow the row's own columns instead."""
 
@@ -164,6 +170,8 @@ class _RowWriter:
         for step in steps:
             if isinstance(step, Convert):
                 self._set(f"{self._source.bind(step.function, 'convert')}({self._row()})", step.columns)
+            elif isinstance(step, KeepStored):
+                _RowWriter(self._source, self._row(), (), self._scalars.arguments).through([step.tested, Keep(step.scalars)])
             elif isinstance(step, Keep):
                 write_conditions(self._scalars, step.scalars)
             elif isinstance(step, Compute):

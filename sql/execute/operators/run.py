@@ -53,9 +53,9 @@ class Meter(msgspec.Struct, eq=False):
             raise OverBudgetError
 
     def discount(self, cost: int) -> None:
-        """Let only half the cost of a request for many rows count against the budget.
+        """Let only half the cost of a request for many keys count against the budget.
 
-        Such rows take 0.5 to 1 µs for a unit of cost, whereas DuckDB and the runs of inner plans take 2 to 3 µs.
+        These take about 1 µs for a unit of cost, whereas scanned rows take 2 to 3 µs.
         """
         self.left += cost // 2 if self.left > SHORT_BUDGET else 0
 

@@ -29,10 +29,11 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.batching import Lockstep, in_step
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
-from dsdb.sql.execute.operators.row_loops import Convert, Keep, write_conditions
+from dsdb.sql.execute.operators.row_loops import Convert, Keep, KeepStored, is_quick, write_conditions
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import Step, filtering, through
 from dsdb.sql.ir.evaluate import ScalarWriter
+from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Comparator, comparator_of
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
@@ -65,11 +66,13 @@ BATCHED_ROWS_MAX = 64
 SPAN_ROWS_MIN = 16
 """Least share of a batch for each of several spans."""
 BULK_ROWS_MIN = 32
-"""A request for more rows gets a discount (`Meter.discount`)."""
+"""A request for more keys gets a discount (`Meter.discount`)."""
 SPANS_AT_ONCE = 64
 READ_ROWS_MAX = 4 * BATCH_ROWS_MAX
 SKIPPED_ROWS_MIN = 200
 """For an OFFSET of so many rows, a request of its own reads only their keys."""
+TESTED_FIRST_SHARE_MAX, TESTED_FIRST_ROWS_MIN, SPARED_COLUMNS_MIN = 0.4, 2_000, 2
+"""A scan that keeps at most this share of so many rows decodes its further columns only for these, if it has so many of them."""
 UNKNOWN_ROW_BYTES = 1_024.0
 """Size that is assumed for the rows of a table without statistics."""
 
@@ -102,13 +105,14 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
     only_counts = flow.only_counts and not (scan.conditions or scan.entry_conditions or scan.search or scan.access.is_point)
     reader, source = ScanReader(scan, count_read, only_counts=only_counts), pipeline.source
     is_locking = scan.lock is not None and scan.search is None and scan.access.is_point
-    passing = flow if is_locking else through(Keep(scan.conditions), scan.columns, pipeline, flow)
+    first = None if is_locking else reader.keep_stored()
+    passing = flow if is_locking or first else through(Keep(scan.conditions), scan.columns, pipeline, flow)
 
     def decode(batch: Batch) -> None:
         source.line(f"if sum(map(len, {batch.items})) > {BYTES_MAX}: {source.bind(reader.note_large, 'note_large')}({batch.items}, run)")
-        passing.take(batch.then(Convert(reader.decode, scan.columns)))
+        passing.take((batch.then(first) if first else batch).then(Convert(reader.decode, scan.columns)))
 
-    decoding = Flow(decode, flow.wanted, None if scan.entry_conditions else passing.skipped)
+    decoding = Flow(decode, flow.wanted, None if scan.entry_conditions or first else passing.skipped)
     if scan.search is not None:
         pipeline.push(partial(reader.by_search, pipeline.compile.producer(partial(_write_spans, reader))), (), decoding)
         return
@@ -218,6 +222,18 @@ class ScanReader:
         """What a stored row costs more than a narrow one.  The decoder passes over all its columns, also those that nobody needs."""
         self.rows_max = self._expected_rows_max = 0 if codec.detachable and of_key is None else ALL
         """Rows that a request may ask for without `fitting`, and those that fit into a batch by the statistics; 0 before the first run."""
+
+    def keep_stored(self) -> KeepStored | None:
+        """Return the step that tests the conditions before the rows are decoded; None unless that spares much decoding."""
+        scan = self.scan
+        if scan.share > TESTED_FIRST_SHARE_MAX or scan.estimate.rows < TESTED_FIRST_ROWS_MIN * scan.share or self.stored_of is _key_of:
+            return None
+        names = column_names(scan.conditions)
+        tested = frozenset([at for at, name in enumerate(scan.columns) if name in names])
+        if len(self._read_positions - tested) < SPARED_COLUMNS_MIN or not is_quick(scan.conditions, scan.columns):
+            return None
+        codec = self._entries if scan.is_covering else self._rows
+        return KeepStored(scan.conditions, Convert(codec.decoder(tested, tested - self._read_positions), scan.columns))
 
     def _prepare_spans(self) -> None:
         """Choose how a run finds its keys or spans, and in which order it reads several."""
@@ -351,7 +367,7 @@ class ScanReader:
             self._count_read(count)
         # A request's first span is free, except in lockstep, where each run has one.  `Neighbours` counts the spans that it begins.
         begun = 0 if self._neighbours else len(found) - (type(run.reader) is not Lockstep)
-        if count > BULK_ROWS_MIN:
+        if count > BULK_ROWS_MIN and only_keys:
             run.meter.discount(count)
         if run.meter.spend(count + int(count * self._width_cost) + begun * int(SPAN_COST)):
             await run.pause()
