@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
-from dsdb.sql.ir.properties import is_grouped, is_null_with, is_same, is_volatile
+from dsdb.sql.ir.properties import has_total, is_null_with, is_same, is_volatile
 from dsdb.sql.ir.relational import Quantified, Select, SubQuery, SubQueryKind
 from dsdb.sql.ir.rewriting import column_names, nodes_in, rewritten
 from dsdb.sql.ir.scalars import (
@@ -88,7 +88,7 @@ def rejects_null(condition: Scalar, is_subject: Callable[[Scalar], bool]) -> boo
             return all(rejects_null(each, is_subject) for each in disjuncts_of(condition))
         case Not(operands=(IsNull() as test,)):
             return is_null_with(test.operands[0], is_subject)
-        case SubQuery(kind=SubQueryKind.EXISTS, query=Select() as query) if query.where is not None and not is_grouped(query):
+        case SubQuery(kind=SubQueryKind.EXISTS, query=Select() as query) if query.where is not None and not has_total(query):
             return rejects_null(query.where, is_subject)
         case Quantified() if condition.is_in:
             return is_null_with(condition.operands[0], is_subject)

@@ -27,7 +27,7 @@ from dsdb.sql.ir.scalars import (
     is_constant,
     is_literal,
 )
-from dsdb.sql.types.sql_type import INTERVAL, VECTORS, SqlType
+from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, SMALLINT, VECTORS, SqlType
 from dsdb.storage.encoding.array_header import listed
 
 # ---- Effects and volatility ----
@@ -142,6 +142,11 @@ def is_grouped(select: Select) -> bool:
     return bool(select.group or select.having or (AggregateCall in select.scalar_classes and group_aggregates(*select.results)))
 
 
+def has_total(select: Select) -> bool:
+    """Tell whether a SELECT may make a group even of no rows: it has aggregates without keys, or grouping sets."""
+    return not all(isinstance(key, ColumnRef) for key in select.group) if select.group else is_grouped(select)
+
+
 # ---- Equal expressions ----
 
 
@@ -174,6 +179,7 @@ def _present(node: Scalar) -> object:
 
 _HARMLESS = (InList, IsNull, Not, And, Or)
 _HARMLESS_CALLS = ("=ANY(any,anyarray)", "<>ALL(any,anyarray)")
+_INTEGERS = (SMALLINT, INT, BIGINT)
 
 
 def is_harmless(condition: Scalar) -> bool:
@@ -182,10 +188,20 @@ def is_harmless(condition: Scalar) -> bool:
     for node in pending:
         if isinstance(node, Parameter | ColumnRef | LetValue) or is_constant(node):
             continue
-        if not (_is_strict_comparison(node) or isinstance(node, _HARMLESS) or call_of(node) in _HARMLESS_CALLS):
+        if not (_is_strict_comparison(node) or isinstance(node, _HARMLESS) or call_of(node) in _HARMLESS_CALLS or _widens_integers(node)):
             return False
         pending += node.operands
     return True
+
+
+def _widens_integers(node: Scalar) -> bool:
+    """Tell whether a node casts an integer or an array of them to a wider type.  Drivers send the narrowest type that has the values."""
+    if not isinstance(node, Cast):
+        return False
+    source, target = node.operands[0].type, node.type
+    if source.element is not None and target.element is not None:
+        source, target = source.element, target.element
+    return source in _INTEGERS and target in _INTEGERS[_INTEGERS.index(source) :]
 
 
 def fails_alike(condition: Scalar) -> bool:

@@ -8,8 +8,20 @@ from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import has_effects, has_unseen_spellings, has_volatile, is_grouped
-from dsdb.sql.ir.relational import Compound, Derived, JoinSide, Relational, Select, SetOperator, TableInput, ValuesList
+from dsdb.sql.ir.properties import has_total, has_unseen_spellings, has_volatile
+from dsdb.sql.ir.relational import (
+    Compound,
+    Derived,
+    JoinSide,
+    Quantified,
+    Relational,
+    Select,
+    SetOperator,
+    SubQuery,
+    SubQueryKind,
+    TableInput,
+    ValuesList,
+)
 from dsdb.sql.ir.rewriting import column_names, columns_in, with_columns
 from dsdb.sql.ir.scalars import (
     MIRRORED,
@@ -28,7 +40,7 @@ from dsdb.sql.ir.scalars import (
     constant,
     disjuncts_of,
 )
-from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, have_one_equality, preserved_items
+from dsdb.sql.plan.rewrites.context import Context, changed, have_one_equality, preserved_items
 from dsdb.sql.types.key_forms import keeps_order
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
@@ -194,12 +206,13 @@ def _are_exclusive(tests: Sequence[tuple[Comparator, Sequence[_Value]]], key: An
 def remove_empty_joins(node: Relational, context: Context) -> Relational:
     """Replace a FROM that can have no rows by an empty list.  Neither executor then reads its tables.
 
-    FROM a JOIN (SELECT … FROM b WHERE false) v ON …     ─▶   FROM (no rows)
+    FROM a JOIN (SELECT … FROM b WHERE false) v ON …       ─▶   FROM (no rows)
+    FROM a WHERE x IN (SELECT … FROM b WHERE false)        ─▶   FROM (no rows)
     """
     if not isinstance(node, Select) or node.first is None or node.locks or not _reads_nothing(node, context):
         return node
     rows, rest = node.only_rows(()), replace(node, first=None, joins=(), where=None)
-    if has_volatile(rows) or has_effects(rows):
+    if context.reaches_effects(rows):
         return node
     types = context.types if node.is_star else {name: each.type for name, each in columns_in([rest]).items()}
     columns = {name: types[name] for name in node.item_columns if name in types}
@@ -214,9 +227,16 @@ def _reads_nothing(select: Select, context: Context) -> bool:
     """Tell whether no row of a SELECT's FROM passes its conditions."""
     preserved = preserved_items(select)
     conditions = [select.where, *[on for item, side, on in select.joins if side is JoinSide.INNER and item in preserved]]
-    if any(_is_false(part) for each in conditions for part in conjuncts_of(each)):
+    if any(_is_false(part) or _searches_nothing(part, context) for each in conditions for part in conjuncts_of(each)):
         return True
     return any(_is_empty(item, context) for item in preserved)
+
+
+def _searches_nothing(condition: Scalar, context: Context) -> bool:
+    """Tell whether a condition is an EXISTS or IN whose query has no rows."""
+    if isinstance(condition, Quantified):
+        return condition.is_in and _is_empty(condition.rows.query, context)
+    return isinstance(condition, SubQuery) and condition.kind is SubQueryKind.EXISTS and _is_empty(condition.query, context)
 
 
 def _is_empty(node: Relational, context: Context) -> bool:
@@ -229,8 +249,7 @@ def _is_empty(node: Relational, context: Context) -> bool:
         case Derived():
             return _is_empty(node.query, context)
         case Select():
-            # Without keys, or with grouping sets, even no rows make a group.
-            return (bool(group_columns(node)) or not is_grouped(node)) and _reads_nothing(node, context)
+            return not has_total(node) and _reads_nothing(node, context)
         case Compound(operator=SetOperator.UNION):
             return _is_empty(node.left, context) and _is_empty(node.right, context)
         case Compound():

@@ -15,6 +15,7 @@ from dsdb.sql.ir.properties import (
     fails_alike,
     group_aggregates,
     has_effects,
+    has_total,
     has_unseen_spellings,
     has_volatile,
     is_grouped,
@@ -125,8 +126,7 @@ def imply_before_laterals(node: Relational, context: Context) -> Relational:
 
 def _conditions_for_any_row(select: Select, context: Context) -> list[Scalar]:
     """Return conditions that a row of FROM must satisfy before a SELECT gives any row."""
-    has_total = is_grouped(select) and not group_columns(select)
-    return [] if has_total or any(join.side.extends_left for join in select.joins) else _certain_conditions(select, context)
+    return [] if has_total(select) or any(join.side.extends_left for join in select.joins) else _certain_conditions(select, context)
 
 
 def _equal_outer_columns(lateral: Select, conditions: Sequence[Scalar], outer: Set[str]) -> dict[str, ColumnRef]:
@@ -450,7 +450,7 @@ def condition_below(select: Select, condition: Scalar) -> Scalar | None:
 
 def _keeps_groups_whole(select: Select, condition: Scalar, values: Sequence[Scalar]) -> bool:
     """Tell whether a condition on some values keeps or drops whole groups and partitions, and all rows that DISTINCT ON takes as one."""
-    if is_grouped(select) and not group_columns(select):
+    if has_total(select):
         return False
     partitions = [list(node.over.partition) for node in window_calls(*select.results) if node.over]
     if select.distinct_on:

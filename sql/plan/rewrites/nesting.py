@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped, window_calls
+from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped, needs_guard, window_calls
 from dsdb.sql.ir.relational import (
     CommonTable,
     CteReference,
@@ -175,8 +175,9 @@ def make_joins_of_views_inner(node: Relational, context: Context) -> Relational:
 
 
 def _has_outer_join(item: Item) -> bool:
-    joins = item.query.joins if isinstance(item, Derived) and isinstance(item.query, Select) else ()
-    return any(join.side is not JoinSide.INNER for join in joins)
+    if not isinstance(item, Derived) or not isinstance(view := item.query, Select):
+        return False
+    return any(join.side is not JoinSide.INNER for join in view.joins) or any(map(_has_outer_join, view.items))
 
 
 def _without_rejected_rows(item: Item, conditions: Sequence[Scalar], context: Context) -> Item:
@@ -188,21 +189,23 @@ def _without_rejected_rows(item: Item, conditions: Sequence[Scalar], context: Co
     columns = [(name, value) for name, value in view.outputs if isinstance(value, ColumnRef) and not value.type.is_row]
     tests = [negated(null_test(value)) for name, value in columns if any(rejects_nulls(each, {name}) for each in conditions)]
     tested = replace(view, where=conjunction(tests))
-    reduced = make_joins_inner(tested, context)
-    return item if reduced is tested or not isinstance(reduced, Select) else replace(item, query=replace(view, joins=reduced.joins))
+    reduced = make_joins_of_views_inner(make_joins_inner(tested, context), context)
+    return item if reduced is tested or not isinstance(reduced, Select) else replace(item, query=replace(reduced, where=view.where))
 
 
 def merge_sub_queries(node: Relational, context: Context) -> Relational:
     """Put the items of a view or sub-query that only joins and filters in its place.  Any of them may then begin the join.
 
     FROM a, LATERAL (SELECT b.x FROM b WHERE b.id = a.b_id) s WHERE s.x = 1     ─▶   FROM a JOIN b ON b.id = a.b_id WHERE b.x = 1
+    FROM a LEFT JOIN LATERAL (SELECT b.x FROM b WHERE b.k = a.k) s ON true      ─▶   FROM a LEFT JOIN b ON b.k = a.k
     """
     if not isinstance(node, Select) or node.is_star or Derived not in map(type, node.items):
         return node
     # The items before a right or full join may be extended by NULLs.
     select, at = node, max([at for at, join in enumerate(node.joins, 1) if join.side.extends_left], default=0)
     while at < len(select.items):
-        merged = _merged(select, at, context)
+        is_left = at > 0 and select.joins[at - 1].side is JoinSide.LEFT
+        merged = _merged_into_left_join(select, at - 1) if is_left else _merged(select, at, context)
         select, at = (select, at + 1) if merged is None else (merged, at)
     return select
 
@@ -235,6 +238,35 @@ def _merged(select: Select, at: int, context: Context) -> Select | None:
         return renamed.get(part.name) if isinstance(part, ColumnRef) else None
 
     return with_scalars_rewritten(replace(select, first=first.item, joins=tuple(later), where=where), rename)
+
+
+def _merged_into_left_join(select: Select, at: int) -> Select | None:
+    """Return a SELECT that joins the only item of a LATERAL directly, which allows a hash join; None for any other left join."""
+    item, side, on = select.joins[at]
+    if not isinstance(item, Derived) or not isinstance(inner := item.query, Select) or inner.first is None or inner.joins or select.locks:
+        return None
+    if inner.is_star or not _only_joins_and_filters(inner) or not _only_compares_rows(inner, set(select.item_columns)):
+        return None
+    # The join extends only columns by NULLs, and keys of GROUP BY must stay different columns.
+    used = column_names([*select.scalars(), *select.items[at + 2 :]])
+    renamed = {name: column_of(value) or "" for name, value in inner.outputs if name in used}
+    if len(set(renamed.values())) < len(renamed) or not set(inner.item_columns).issuperset(renamed.values()):
+        return None
+
+    def rename(part: Scalar) -> Scalar | None:
+        return column(renamed[part.name], part.type, nullable=True) if isinstance(part, ColumnRef) and part.name in renamed else None
+
+    join = Join(inner.first, side, conjunction([*conjuncts_of(inner.where), *conjuncts_of(on)]))
+    return with_scalars_rewritten(replace(select, joins=(*select.joins[:at], join, *select.joins[at + 1 :])), rename)
+
+
+def _only_compares_rows(lateral: Select, outer: Set[str]) -> bool:
+    """Tell whether only the WHERE of a LATERAL names some outer columns, and has a form that DuckDB takes in the ON of a left join."""
+    if lateral.where is None or has_query(lateral.where) or not outer.isdisjoint(column_names(lateral.items)):
+        return False
+    named = column_names([lateral.where]).difference(lateral.item_columns)
+    # A hash join would evaluate a condition also for rows that no outer row asks for.
+    return bool(named) and named <= outer and not needs_guard(lateral.where)
 
 
 def _only_joins_and_filters(select: Select) -> bool:

@@ -7,7 +7,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import group_aggregates, has_effects, has_volatile, is_grouped, is_harmless, window_calls
+from dsdb.sql.ir.properties import group_aggregates, has_effects, has_total, has_volatile, is_grouped, is_harmless, window_calls
 from dsdb.sql.ir.relational import (
     Compound,
     Derived,
@@ -51,7 +51,7 @@ from dsdb.sql.ir.scalars import (
     null_test,
     sorted_values,
 )
-from dsdb.sql.plan.rewrites.context import Context, group_columns, have_one_equality
+from dsdb.sql.plan.rewrites.context import Context, have_one_equality
 from dsdb.sql.types.key_forms import compare_alike, keeps_order
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
@@ -105,8 +105,7 @@ def _only_existence(select: Select, context: Context) -> Select:
     """Return a SELECT that has a row exactly if another has one."""
     if select.offset or (select.is_plain and set(map(type, select.values)) <= {Constant}):
         return select
-    # Without keys, or with grouping sets, even no rows make a group.
-    if is_grouped(select) and not (group_columns(select) or select.having):
+    if has_total(select) and not select.having:
         return select
     if select.limit is not None:
         if is_barrier(select.limit) or not context.knows(select.limit):
@@ -353,10 +352,16 @@ def _unique_keys(item: Item, context: Context) -> list[set[str | None]]:
             for index in (*primary, *(indexes if context.uses_indexes else ()))
             if index.is_valid
         ]
-    if isinstance(item, Derived) and isinstance(query := item.query, Select) and query.group:
-        outputs = {column_of(value): name for name, value in query.outputs}
-        return [{outputs.get(key.name) if isinstance(key, ColumnRef) else None for key in query.group}]
-    return []
+    return _keys_of_query(item.query) if isinstance(item, Derived) and isinstance(item.query, Select) else []
+
+
+def _keys_of_query(select: Select) -> list[set[str | None]]:
+    """Return the outputs that GROUP BY and DISTINCT make unique.  None stands for a key that is no output."""
+    outputs = {column_of(value): name for name, value in select.outputs} | {name: name for name in select.columns}
+    keys: list[set[str | None]] = [{*select.columns}] if select.is_distinct and not select.distinct_on else []
+    for parts in filter(None, (select.group, select.distinct_on)):
+        keys.append({outputs.get(key.name) if isinstance(key, ColumnRef) else None for key in parts})
+    return keys
 
 
 def remove_unused_orders(node: Relational, context: Context) -> Relational:

@@ -200,10 +200,48 @@ EFFECTS = [
     ("push_filters", "engine", "SELECT name FROM names WHERE id = 4", "keys: (4)"),
     ("push_filters", "engine", "SELECT author FROM posts GROUP BY author HAVING author = 3 AND count(*) > 1", "posts_author_idx"),
     ("remove_unused_columns", "rows", "SELECT id FROM (SELECT * FROM posts WHERE author = 2 LIMIT 9) s", "Index Only Scan"),
+    (
+        "merge_sub_queries",
+        "rows",
+        "SELECT u.id, p.id FROM users u LEFT JOIN LATERAL (SELECT * FROM posts WHERE stars = u.id) p ON true",
+        "Hash Left Join",
+    ),
+    (
+        "make_joins_inner",
+        "rows",
+        "SELECT p.id FROM posts p FULL JOIN users u ON u.id = p.stars "
+        "WHERE EXISTS (SELECT FROM tasks WHERE owner = u.tenant GROUP BY state HAVING count(*) > 0)",
+        "Left Join",
+    ),
+    (
+        "make_joins_of_views_inner",
+        "rows",
+        "WITH v AS (SELECT p.id, u.name FROM posts p FULL JOIN users u ON u.id = p.stars) "
+        "SELECT v.* FROM tasks t LEFT JOIN v ON v.id = t.size WHERE t.id = 9",
+        "using posts_pkey",
+    ),
 ]
 """A rule, an executor, a query, and a part of the plan that only the rule brings."""
 
+LEFT_LATERAL = "FROM users u LEFT JOIN LATERAL (SELECT {} FROM tasks WHERE owner = u.id{}) t ON {}"
 TRAPS = [
+    f"SELECT u.id, t.size IS NULL, t.size IS DISTINCT FROM 3 {LEFT_LATERAL.format('*', '', 'true')}",
+    f"SELECT u.id {LEFT_LATERAL.format('*', ' AND size > 5', 'true')} WHERE t.size IS NULL",
+    f"SELECT u.id, t.* {LEFT_LATERAL.format('id, 7, coalesce(state, name)', '', 't.id > 10')}",
+    f"SELECT u.id, t {LEFT_LATERAL.format('id, state', ' OR size = u.id', 'u.is_active')}",
+    f"SELECT u.id, t.name {LEFT_LATERAL.format('u.name', '', 'true')}",
+    f"SELECT a, b, count(*) {LEFT_LATERAL.format('size AS a, size AS b', '', 'true')} GROUP BY ROLLUP (a, b)",
+    f"SELECT t.id, p.id {LEFT_LATERAL.format('*', '', 'true')} LEFT JOIN LATERAL (SELECT * FROM posts WHERE author = t.size) p ON true",
+    f"SELECT t.id, p.id {LEFT_LATERAL.format('*', '', 'true')} RIGHT JOIN posts p ON p.id = t.id",
+    f"SELECT id, (SELECT count(t.id) {LEFT_LATERAL.format('*', ' AND size > p.stars', 'true')}) FROM posts p",
+    "SELECT u.id FROM users u LEFT JOIN (SELECT DISTINCT author, stars % 2 AS odd, id FROM posts) p ON p.author = u.id",
+    "SELECT u.id FROM users u LEFT JOIN (SELECT DISTINCT ON (tenant, stars) tenant FROM posts) p ON p.tenant = u.id",
+    "SELECT u.id FROM users u LEFT JOIN (SELECT DISTINCT ON (author) * FROM posts ORDER BY author, id) p ON p.tenant = u.id",
+    "SELECT p.id FROM posts p LEFT JOIN users u ON u.id = p.author "
+    "WHERE EXISTS (SELECT FROM tasks WHERE owner = u.id GROUP BY ROLLUP (state) HAVING count(*) >= 0)",
+    "SELECT id FROM users WHERE id NOT IN (SELECT id FROM posts WHERE id < 1 AND id > 1)",
+    "SELECT id FROM users WHERE id > ALL (SELECT id FROM posts WHERE id < 1 AND id > 1)",
+    "SELECT id FROM users WHERE id - 1 IN (SELECT count(*) FROM posts WHERE id < 1 AND id > 1)",
     "SELECT id FROM signed WHERE stars = 1",
     "SELECT u.id, n FROM users u, LATERAL (SELECT count(*) AS n FROM posts WHERE author = u.id AND author < 3) p",
     "SELECT u.id, n FROM users u, LATERAL (SELECT count(*) AS n FROM posts WHERE author = u.id AND author < 3 GROUP BY ROLLUP (stars)) p",
@@ -457,6 +495,10 @@ def test_a_rule_changes_the_plan(name, executor, query, part, monkeypatch):
             ]
         ],
         ("remove_empty_joins", "SELECT name FROM users JOIN (SELECT * FROM totals WHERE author = 1) t ON n = id WHERE author = 2"),
+        ("remove_unused_joins", "SELECT stars FROM posts p LEFT JOIN (SELECT DISTINCT tenant FROM users) u USING (tenant)"),
+        ("remove_unused_joins", "SELECT stars FROM posts p LEFT JOIN (SELECT DISTINCT ON (tenant) * FROM users) u USING (tenant)"),
+        ("remove_empty_joins", "SELECT name FROM users WHERE id IN (SELECT author FROM posts WHERE id < 1 AND id > 1)"),
+        ("remove_empty_joins", "SELECT name FROM users u WHERE EXISTS (SELECT FROM posts WHERE author = u.id AND id < 1 AND id > 1)"),
         ("remove_empty_joins", "SELECT id FROM posts UNION ALL SELECT id FROM users WHERE id < 1 AND id > 1"),
     ],
 )
@@ -464,6 +506,13 @@ def test_a_table_is_not_read(name, query, monkeypatch):
     assert "users" not in trio.run(outputs, "engine", [f"EXPLAIN {query}"])[0]
     without(monkeypatch, name)
     assert "users" in trio.run(outputs, "engine", [f"EXPLAIN {query}"])[0]
+
+
+def test_an_array_of_narrower_integers_filters_both_sides_of_except():
+    prepare = "PREPARE kept (smallint[]) AS SELECT id FROM (SELECT id FROM posts EXCEPT SELECT size FROM tasks) s WHERE id = ANY ($1)"
+    _, plan, found = trio.run(outputs, "engine", [prepare, "EXPLAIN EXECUTE kept('{3,40}')", "EXECUTE kept('{3,40}')"])
+    assert "keys: (3); (40)" in plan
+    assert found.splitlines()[1:] == ["40", "SELECT 1"]
 
 
 def test_a_contradiction_holds_only_for_its_parameters():
