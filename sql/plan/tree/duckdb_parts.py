@@ -49,6 +49,7 @@ from dsdb.sql.plan.operators import (
     ProjectSet,
     RecursiveUnion,
     Scan,
+    Sort,
     Subplan,
     Unary,
     Values,
@@ -108,7 +109,7 @@ CORRELATED_ROWS_MAX = 100
 FIRST_RUNS_MAX = 16
 """The more the rows are expected to exceed their budget, the later they are tried, but after so many runs at the latest."""
 PERHAPS_NO_ROWS = 5
-"""A part that is expected to give at most so many rows often gives none."""
+"""A part that is expected to give at most so many rows, or so many of a table's sample, often gives none."""
 UNKNOWN = Estimate(1_000.0, 5.0 * DUCKDB_COST, 5.0 * DUCKDB_COST)
 """Of a query that only DuckDB can run."""
 _UNBOUNDED = frozenset({RecursiveUnion, ProjectSet, Window, DuckdbQuery, VirtualScan})
@@ -246,7 +247,7 @@ def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuer
         in_duckdb=in_duckdb(),
         budget=budget,
         duckdb_runs=duckdb_runs,
-        may_end_early=duckdb_runs > 0 and not scope.planning.options.is_rewritten and _may_end_early(by_rows),
+        may_end_early=duckdb_runs > 0 and not scope.planning.options.is_rewritten and _may_end_early(by_rows, scope),
     )
 
 
@@ -270,9 +271,9 @@ def _gets_join_keys(scan: Scan, scope: Scope) -> bool:
     return statistics is not None and statistics.rows >= FILTERED_ROWS_MIN and any(map(is_correlated, scan.access.taken))
 
 
-def _may_end_early(plan: Operator) -> bool:
+def _may_end_early(plan: Operator, scope: Scope) -> bool:
     """Tell whether a run may well not reach the costly part of a plan, which DuckDB would compute anyway."""
-    return plan.estimate.cost - _cost_of_optional_queries(plan) <= DUCKDB_COST or _may_begin_empty(plan)
+    return plan.estimate.cost - _cost_of_optional_queries(plan) <= DUCKDB_COST or _may_begin_empty(plan, scope)
 
 
 def _cost_of_optional_queries(plan: Operator) -> float:
@@ -282,12 +283,9 @@ def _cost_of_optional_queries(plan: Operator) -> float:
     return sum([each.plan.estimate.cost for branch in branches for each in subplans_in(branch) if each.is_constant])
 
 
-def _may_begin_empty(plan: Operator) -> bool:
-    """Tell whether a plan begins with a cheap part that gives so few rows that there may be none.
-
-    A cheap `Filter` may always give none, because its share is a guess, whereas that of a scan comes from a sample.
-    """
-    while plan.estimate.cost > DUCKDB_COST or (plan.estimate.rows > PERHAPS_NO_ROWS and not isinstance(plan, Filter)):
+def _may_begin_empty(plan: Operator, scope: Scope) -> bool:
+    """Tell whether a plan begins with a cheap part that gives so few rows that there may be none."""
+    while plan.estimate.cost > DUCKDB_COST or not _may_give_no_rows(plan, scope):
         if not isinstance(plan, Unary):
             return False
         plan = plan.inner if isinstance(plan, HashJoin) and not plan.builds_late else plan.source
@@ -296,6 +294,14 @@ def _may_begin_empty(plan: Operator) -> bool:
         is_joined = is_joined or (isinstance(plan, HashJoin | NestedLoop) and plan.kind is JoinKind.INNER)
         plan = plan.source
     return is_joined if isinstance(plan, Values) else not isinstance(plan, Aggregate)
+
+
+def _may_give_no_rows(plan: Operator, scope: Scope) -> bool:
+    """Tell whether an estimate leaves that open.  The share of a `Filter` is a guess, and a sample misses the rare values of a table."""
+    statistics = scope.planning.statistics_of(plan.table) if isinstance(plan, Scan) else None
+    sample = None if statistics is None else statistics.sample_rows
+    rows_for_sampled = statistics.rows / len(sample) if statistics is not None and sample else 1.0
+    return isinstance(plan, Filter) or plan.estimate.rows <= PERHAPS_NO_ROWS * rows_for_sampled
 
 
 def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:
@@ -330,8 +336,8 @@ def _duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> f
     """Return what DuckDB would cost in place of a query's plan.  operators: as `walk_plan` lists them."""
     plan = operators[0]
     as_of = sorted_inputs(query) if any(isinstance(each, Scan) and _finds_neighbours(each) for each in operators) else set()
-    # A cheap plan uses up its budget only if it meets common values, and these multiply DuckDB's pairs too.
-    pairs = _pairs(plan, 1.0, scope, as_of) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST else 1)
+    # A cheap plan uses up its budget only if it meets common values, and these multiply DuckDB's pairs too, but not its sorted rows.
+    pairs = _pairs(plan, 1.0, scope, as_of) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST and not as_of else 1)
     cells, cost = dict[str, float](), DUCKDB_COST + pairs / DUCKDB_PAIRS
     for each in operators:
         if isinstance(each, Scan):
@@ -348,9 +354,20 @@ def _duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> f
         elif isinstance(each, DuckdbStep):
             cost += DUCKDB_COST
     cost += DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
-    if isinstance(query, Select) and Limit in map(type, operators):
+    if isinstance(query, Select) and any(map(_stops_source, operators)):
         cost += _cost_of_common_pairs(query, operators, cost, scope)
     return cost
+
+
+def _stops_source(operator: Operator) -> bool:
+    """Tell whether an operator is a LIMIT that spares work.  One above a sort of all rows does not."""
+    return isinstance(operator, Limit) and not (isinstance(source := _before_outputs(operator.source), Sort) and not source.presorted)
+
+
+def _before_outputs(plan: Operator) -> Operator:
+    while isinstance(plan, Project):
+        plan = plan.source
+    return plan
 
 
 def _cost_without_index(scan: Scan, scope: Scope) -> float:
@@ -428,7 +445,7 @@ def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer
 
 
 def _pairs_of_scan(scan: Scan, runs: float, scope: Scope, as_of: Set[str], outer: Operator | None) -> float:
-    if outer is not None and _finds_neighbours(scan):
+    if outer is not None and _finds_neighbours(scan) and not _is_one_value(outer):
         # DuckDB may look for the neighbours of all outer rows, before a join or a LIMIT drops most of them.
         sources = [scope.planning.sources[each.input_name] for each in walk_plan(outer) if isinstance(each, Scan)]
         runs = max([runs, *[own_read(each, scope).plan.estimate.rows for each in sources if each.tree is None]])
@@ -437,6 +454,11 @@ def _pairs_of_scan(scan: Scan, runs: float, scope: Scope, as_of: Set[str], outer
     source = scope.planning.sources[scan.input_name]
     rows = scan.in_duckdb.pairs if source.tree else own_read(source, scope).plan.estimate.rows
     return (runs + rows) * SORTED_ROW_PAIRS + rows * cells_of_row(scan.table, scan.wanted) * SORTED_CELL_PAIRS
+
+
+def _is_one_value(plan: Operator) -> bool:
+    """Tell whether a plan only computes the values of sub-queries, as for `a > (SELECT …)`."""
+    return isinstance(_before_outputs(plan), Values) and plan.estimate.is_single
 
 
 def _distinct_runs(arguments: Arguments, runs: float, scope: Scope) -> float:

@@ -509,7 +509,8 @@ class _JoinSearch:
         else:
             count = ours.rows * theirs.rows
         is_single = ours.is_single and (item.kind.only_filters or (theirs.is_single and item.kind is not JoinKind.FULL))
-        builds_late = item.may_repeat and theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN)
+        # The estimate of a query of WITH lacks the cost of computing it, which its first reader pays.
+        builds_late = item.may_repeat and (theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN) or bool(self._scope.ctes_in(item.node)))
         build = (theirs.cost + theirs.rows) * (LATE_VALUE_SHARE if builds_late and theirs.rows <= 1 else 1.0)
         estimate = with_scalars(Estimate(count, ours.cost + build + max(count, ours.rows), ours.startup + build, is_single), conditions)
         return HashJoin(

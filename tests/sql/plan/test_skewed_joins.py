@@ -63,6 +63,12 @@ def test_the_rows_go_on_if_duckdb_would_make_all_pairs_of_a_common_value(databas
     assert "Engine" not in shown
 
 
+def test_duckdb_takes_over_if_the_rows_would_sort_all_these_pairs_too(database):
+    joined = "visits a JOIN visits b ON b.site = a.site JOIN sites s ON s.id = a.id WHERE s.name IN ('site 1', 'site 3', 'site 5')"
+    query = f"SELECT a.id, b.id FROM {joined} ORDER BY a.id + b.id, a.id LIMIT 3"
+    assert "Custom Scan (Engine)" in plan(database, query)
+
+
 @pytest.mark.parametrize("clauses", ["DISTINCT a.id FROM {} ORDER BY a.id LIMIT 5", "max(a.id) FROM {} WHERE a.id < 6"])
 def test_a_join_that_only_repeats_rows_stops_at_the_first_match(database, clauses):
     assert visits_read(database, f"SELECT {clauses.format('visits a JOIN visits b ON b.site = a.site')}") < 100

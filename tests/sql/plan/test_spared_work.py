@@ -70,10 +70,20 @@ def test_a_setting_that_the_statement_changes_is_read_for_each_row(database):
         "SELECT id, (SELECT count(*) FROM (SELECT max(seconds) FROM visits WHERE site = s.id) q) FROM sites s",
         "SELECT id FROM sites s WHERE EXISTS (SELECT count(*) FROM visits WHERE site = s.id)",
         "WITH v AS MATERIALIZED (SELECT * FROM visits) SELECT v.id FROM sites s JOIN v ON site = s.id WHERE s.id = 5 AND owner = 0",
+        "WITH v AS MATERIALIZED (SELECT * FROM visits ORDER BY seconds, id LIMIT 1) "
+        "SELECT v.id FROM sites s LEFT JOIN v ON v.site = s.owner WHERE s.id IN (5, 8, 11) AND owner = 0",
     ],
 )
 def test_a_table_that_cannot_change_the_answer_is_not_read(database, query):
     assert visits_read(database, query) == 0
+
+
+def test_a_value_that_the_sample_lacks_gets_a_trial(database):
+    database.execute("CREATE TABLE jobs (id int PRIMARY KEY, state text); CREATE INDEX ON jobs (state)")
+    database.execute("INSERT INTO jobs SELECT g, 'done' FROM generate_series(1, 150000) g; ANALYZE jobs")
+    firsts = "SELECT DISTINCT ON (seconds) * FROM visits ORDER BY seconds, code"
+    assert estimate(database, "SELECT id FROM jobs WHERE state = 'lost'") > duckdb_parts.PERHAPS_NO_ROWS
+    assert visits_read(database, f"SELECT v.id FROM jobs j JOIN ({firsts}) v ON v.id = j.id WHERE state = 'lost'") == 0
 
 
 def test_duckdb_takes_over_if_the_first_input_has_rows(database):
@@ -130,6 +140,11 @@ def test_the_budget_counts_texts_and_the_tables_that_a_join_looks_up(database):
     assert texts >= numbers + 200
     joined = "SELECT v.* FROM sites s JOIN {} v ON v.id = s.owner WHERE s.id < 9"
     assert budget(database, joined.format("visits")) >= budget(database, joined.format("sites")) + 400
+
+
+def test_a_bound_from_a_sub_query_does_not_raise_the_budget(database):
+    query = "SELECT id FROM visits WHERE id > {} AND seconds = 3 ORDER BY id LIMIT 2"
+    assert budget(database, query.format("(SELECT min(id) FROM visits)")) < 3 * budget(database, query.format(1))
 
 
 def test_the_budget_is_lower_if_join_keys_filter_a_large_table(database, monkeypatch):
