@@ -16,6 +16,7 @@ from tests.differential.duckdb_dialect import TABLES, fault_on_sources, query_of
 
 MISREAD = (
     "SELECT 0x1F",
+    "SELECT i <=> i FROM t",
     "SELECT g, g AS h FROM t GROUP BY ROLLUP (g, h)",
     "SELECT ARRAY(SELECT 5)[1]",
     "SELECT id FROM t ORDER BY +1 DESC",
