@@ -22,6 +22,9 @@ class Asyncpg(Suite):
     name = "asyncpg"
     version = "0.32.0"
     packages = ("pytest", "pytest-timeout", "distro", "uvloop")
+    # Closing its pool cancels the task that opens a spare connection.  If that task is within asyncio's `create_connection`, asyncpg
+    # leaves an exception unretrieved, and the test fails.  That happens before the server gets a byte, and with PostgreSQL too.
+    uncounted = ("tests.test_pool.TestPool.test_pool_config_persistence",)
 
     def parts(self) -> Mapping[str, Sequence[str]]:
         return {"main": ["tests", *(f"--deselect={test}" for test in _LAST)], "last": _LAST}

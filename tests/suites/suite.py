@@ -61,7 +61,7 @@ class Suite(abc.ABC):
     packages: Sequence[str]
     """What its tests need besides the project."""
     uncounted: Sequence[str] = ()
-    """Tests that use no database, and fail on a busy machine."""
+    """Tests that fail by chance, whichever the database is."""
 
     @property
     def folder(self) -> Path:
