@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import has_total, has_unseen_spellings, has_volatile
+from dsdb.sql.ir.properties import has_total, has_unseen_spellings, has_volatile, is_same
 from dsdb.sql.ir.relational import (
     Compound,
     Derived,
@@ -167,7 +167,19 @@ def _test_of(condition: Scalar, context: Context) -> _Test | None:
             return test(tested, Comparator.DISTINCT)
         case InList(operands=(tested, *items)) if len(items) <= VALUES_MAX:
             return test(tested, Comparator.EQ, *items)
+        case Or() if len(branches := disjuncts_of(condition)) <= VALUES_MAX:
+            return _as_one_list([_test_of(each, context) for each in branches])
     return None
+
+
+def _as_one_list(branches: Sequence[_Test | None]) -> _Test | None:
+    """Return the test for an OR of equalities and lists, as in `a = 1 OR a IN (2, 3)`; None unless all have the same subject."""
+    first, operands = branches[0], list[Scalar]()
+    for each in branches:
+        if first is None or each is None or each.comparator is not Comparator.EQ or not is_same(each.subject, first.subject):
+            return None
+        operands += each.operands
+    return first._replace(operands=operands) if first and len(operands) <= VALUES_MAX else None
 
 
 def _contradict(tests: Sequence[_Test], context: Context) -> bool:

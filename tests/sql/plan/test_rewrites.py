@@ -163,6 +163,7 @@ EFFECTS = [
         "tasks_owner_idx",
     ),
     ("rule_out_contradictions", "rows", "SELECT id FROM tasks WHERE state IN ('a', 'b') AND state ~ '^c'", "One-Time Filter: false"),
+    ("rule_out_contradictions", "rows", "SELECT 1 FROM tasks WHERE (state IN ('a', 'b') OR state = 'c') AND state > 'd'", "Filter: false"),
     ("factor_disjunctions", "rows", "SELECT id FROM posts WHERE (stars = 1 AND id > 7) OR stars = 1", "Filter: (stars = 1)"),
     ("remove_unused_matches", "engine", "SELECT count(DISTINCT u.name) FROM users u JOIN posts p ON p.tenant = u.tenant", "EXISTS"),
     ("imply_not_null", "engine", "SELECT name FROM users WHERE id IN (SELECT owner FROM tasks)", "tasks_owner_idx"),
@@ -278,6 +279,9 @@ TRAPS = [
     # Contradictions, and conditions that only look like them.
     "SELECT id FROM posts WHERE stars <= 3 AND stars >= 3 AND stars <> 2 AND stars IN (1, NULL, 3)",
     "SELECT id FROM users WHERE score = 1.0 AND score = 1.00 AND score = 1",
+    "SELECT id FROM posts WHERE (stars IN (1, NULL) OR stars = 3) AND stars > 2",
+    "SELECT id FROM posts WHERE (stars IN (1, 2) OR author = 1) AND stars > 2",
+    "SELECT id FROM posts WHERE (stars IN (1, 2) OR stars > 3) AND stars > 2",
     "SELECT id FROM posts WHERE NOT (author = 1 AND author = 2)",
     "SELECT id, author = 1 AND author = 2 FROM posts WHERE (author = 1 AND author = 2) IS NULL",
     "SELECT id FROM posts WHERE (stars = 0 OR 10 / stars > 3) AND stars > 0",
