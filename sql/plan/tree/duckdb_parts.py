@@ -34,6 +34,7 @@ from dsdb.sql.plan.operators import (
     Adaptive,
     Aggregate,
     Arguments,
+    Distinct,
     DuckdbQuery,
     DuckdbStep,
     Estimate,
@@ -83,6 +84,8 @@ SORTED_ROW_PAIRS, SORTED_CELL_PAIRS = 6, 0.5
 """An ASOF join takes as long for each row of its sides, and for each value in them, as for so many pairs."""
 JOINED_ROW_PAIRS = 0.25
 """A row that a hash join gives takes as long as so many pairs: about 6 ns."""
+DUCKDB_KEPT_ROWS = 30
+"""DuckDB adds so many rows to a hash table, or sorts them for a window, at the cost of one row in the row executor: 110 ns each."""
 DUCKDB_ROW_COST = 1.0
 """Cost of taking a row from DuckDB."""
 DUCKDB_COLUMN_COST = 100.0
@@ -354,9 +357,25 @@ def _duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> f
         elif isinstance(each, DuckdbStep):
             cost += DUCKDB_COST
     cost += DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
-    if isinstance(query, Select) and any(map(_stops_source, operators)):
+    limits = list(filter(_stops_source, operators))
+    if isinstance(query, Select) and limits:
         cost += _cost_of_common_pairs(query, operators, cost, scope)
-    return cost
+    return cost + _cost_of_spared_groups(limits)
+
+
+def _cost_of_spared_groups(limits: Sequence[Operator]) -> float:
+    """Return what DuckDB pays to make all groups and windows below some LIMITs, where the row executor makes only the first ones."""
+    operators = {id(each): each for limit in limits for each in walk_plan(limit)}.values()
+    # The estimate of a join may be far too high.
+    rows_max = max([each.estimate.rows for each in operators if isinstance(each, Scan)], default=0.0)
+    return sum([min(_kept_rows(each), rows_max) for each in operators]) / DUCKDB_KEPT_ROWS
+
+
+def _kept_rows(operator: Operator) -> float:
+    """Return the rows that DuckDB hashes or sorts in place of an operator that gives its first rows early."""
+    if isinstance(operator, Aggregate) and operator.presorted:
+        return operator.source.estimate.rows if any(call.is_distinct for call in operator.aggregates) else operator.estimate.rows
+    return operator.estimate.rows if isinstance(operator, Distinct) or (isinstance(operator, Window) and operator.presorted) else 0.0
 
 
 def _stops_source(operator: Operator) -> bool:

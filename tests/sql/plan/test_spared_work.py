@@ -147,6 +147,19 @@ def test_a_bound_from_a_sub_query_does_not_raise_the_budget(database):
     assert budget(database, query.format("(SELECT min(id) FROM visits)")) < 3 * budget(database, query.format(1))
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT site, count(DISTINCT seconds) FROM visits GROUP BY site ORDER BY site LIMIT 2",
+        "SELECT id, count(seconds) FROM visits GROUP BY id, site ORDER BY id LIMIT 2",
+        "SELECT site, lag(seconds) OVER (ORDER BY id) FROM visits ORDER BY id LIMIT 2",
+    ],
+)
+def test_the_budget_counts_the_groups_that_only_duckdb_would_make(database, query):
+    few_groups = "SELECT site, count(seconds) FROM visits GROUP BY site ORDER BY site LIMIT 2"
+    assert budget(database, query) >= budget(database, few_groups) + 900
+
+
 def test_the_budget_is_lower_if_join_keys_filter_a_large_table(database, monkeypatch):
     queries = ("SELECT v.* FROM sites s JOIN visits v ON v.id = s.owner WHERE s.id < 9", "SELECT code FROM visits WHERE site = 7")
     joined, alone = (budget(database, query) for query in queries)
@@ -383,7 +396,7 @@ def test_a_sub_query_stays_the_guard_of_a_cheaper_one(database):
     assert answer(database, f"SELECT id FROM sites s WHERE id = 5 AND {guard} AND {failing}", "rows") == []
 
 
-def test_rows_that_are_read_in_bulk_count_less_against_the_budget(database):
+def test_a_short_scan_below_a_limit_stays_within_its_budget(database):
     query = "SELECT id FROM visits WHERE seconds < (SELECT 10 OFFSET 0) ORDER BY code LIMIT 9"
     assert 4 * visits_read(database, query) > budget(database, query)
     assert "Engine" not in plan(database, query)
