@@ -30,7 +30,7 @@ from dsdb.sql.execute.operators.duckdb_runs import gathered, row_parts, run_stra
 from dsdb.sql.execute.operators.pipeline import Compiler, RowsOf
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
 from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, DuckdbStep, EarlyValue, EarlyValues, KeySearch, LatePlan, Operator, Replanned
-from dsdb.sql.plan.tree.duckdb_parts import DUCKDB_COST, DUCKDB_KEY_COST
+from dsdb.sql.plan.tree.duckdb_costs import DUCKDB_COST, DUCKDB_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
 from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG, clear_frames
 from dsdb.sql.resources.planning_work import TABLE_TOKENS, plan_once

@@ -11,7 +11,7 @@ from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Compiler
 from dsdb.sql.execute.operators.row_loops import Keep, RowStep, compile_loop, is_quick, project_step, simplified
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, give
 from dsdb.sql.plan.operators import Filter, Operator, Project, VirtualScan
-from dsdb.sql.plan.tree.duckdb_parts import DUCKDB_VIRTUAL_ROW_COST
+from dsdb.sql.plan.tree.duckdb_costs import DUCKDB_VIRTUAL_ROW_COST
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog, VirtualTableRows
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
