@@ -6,6 +6,10 @@
 That sorts each side once.  DuckDB would otherwise make all pairs of rows within the bound, and then keep the first of each.
 Such a sub-query in an expression becomes a column of a left join.  Further sort keys choose among the rows of `b` before the join.
 
+An EXISTS with only such a bound needs no join, because DuckDB compares each row with the least or greatest value:
+
+    EXISTS (SELECT FROM b WHERE b.at < a.at)    ─▶    coalesce(a.at > ANY (SELECT at FROM b), false)
+
 Invariants:
 - No later pass changes the items of a FROM, because it would take the join for one that gives all matches.
 - The planner asks the same functions what DuckDB will do (`sorted_inputs`).
@@ -29,8 +33,10 @@ from dsdb.sql.ir.relational import (
     SubQuery,
     SubQueryKind,
     TableInput,
+    quantified,
+    sub_query,
 )
-from dsdb.sql.ir.rewriting import find_relations, free_columns, has_node, rewritten, transformed, written_order
+from dsdb.sql.ir.rewriting import find_relations, free_columns, has_node, rewritten, transformed, with_own_scalars, written_order
 from dsdb.sql.ir.scalars import (
     MIRRORED,
     ColumnRef,
@@ -40,12 +46,15 @@ from dsdb.sql.ir.scalars import (
     DuckdbText,
     Scalar,
     SortKey,
+    coalesce_of,
     column_for,
     column_of,
     comparison,
     conjunction,
     conjuncts_of,
+    constant,
 )
+from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 
 class _Link(NamedTuple):
@@ -70,17 +79,19 @@ class _Search(NamedTuple):
 def with_as_of_joins(query: Query) -> Query:
     """Rewrite a query that is about to be printed."""
     names = (f"nearest_{number}" for number in itertools.count(1))
-    return transformed(query, lambda node: _joined(node, names))
+    return transformed(query, lambda node: _joined(_with_compared_bounds(node), names))
 
 
 def sorted_inputs(query: Query) -> set[str]:
-    """Return the input names of the tables in which an ASOF join will find neighbours.
+    """Return the input names of the tables in which DuckDB will search by a bound without making pairs.
 
     Earlier passes may rewrite a search that has joins, and a query with draws, so these do not count.
     """
     if has_volatile(query):
         return set()
-    searches = [each for select in find_relations(query, Select) for each in _searches(select).values()]
+    selects = list(find_relations(query, Select))
+    searches = [each for select in selects for each in _searches(select).values()]
+    searches += filter(None, [_bounded_exists(each) for select in selects for each in select.sub_queries])
     return {each.rows.first.name for each in searches if isinstance(each.rows.first, TableInput) and not each.rows.joins}
 
 
@@ -105,16 +116,37 @@ def _may_replace(select: Select, at: int) -> bool:
 
 def _search(query: Query, outer: Set[str]) -> _Search | None:
     """Take a query apart if it finds a neighbour of a row with some columns."""
-    if not isinstance(query, Select) or not query.order or not _is_one(query.limit):
+    if not isinstance(query, Select) or query.is_star or not _is_one(query.limit):
         return None
     links = {each: _link(each, set(query.item_columns), outer) for each in conjuncts_of(query.where)}
     equalities = [link for link in links.values() if link is not None and link.operator is Comparator.EQ]
     bounds = [link for link in links.values() if link is not None and link.operator is not Comparator.EQ]
     order = [key for key in written_order(query) if column_of(key.value) not in [link.own.name for link in equalities]]
-    if len(bounds) != 1 or not order or not _begins_at(order[0], bounds[0]):
+    # If the query gives no column of its row, any row will do.
+    if len(bounds) != 1 or not (_begins_at(order[0], bounds[0]) if order else set(map(type, query.values)) == {Constant}):
         return None
     rows = replace(query, where=conjunction([each for each, link in links.items() if link is None]), order=(), limit=None)
     return _Search(rows, (*equalities, *bounds), tuple(order[1:])) if _can_run_once(rows, order) else None
+
+
+def _bounded_exists(node: Scalar) -> _Search | None:
+    """Take an EXISTS apart if only one bound links it with the outer row."""
+    if not isinstance(node, SubQuery) or node.kind is not SubQueryKind.EXISTS or not isinstance(query := node.query, Select):
+        return None
+    search = _search(replace(query, limit=query.limit or constant(1, BIGINT)), free_columns(query))
+    return search if search is not None and len(search.links) == 1 else None
+
+
+def _with_compared_bounds(select: Relational) -> Relational:
+    def compared(node: Scalar) -> Scalar | None:
+        if (search := _bounded_exists(node)) is None:
+            return node if isinstance(node, SubQuery) else None
+        own, operator, outer = search.links[0]
+        values = sub_query(SubQueryKind.ANY, replace(search.rows, outputs=(Output(f"bound_{own.name}", own),)), own.type)
+        return coalesce_of([quantified(outer, MIRRORED[operator], values), constant(False, BOOL)], BOOL)
+
+    has_queries = isinstance(select, Select) and select.sub_queries
+    return with_own_scalars(select, lambda scalar: rewritten(scalar, compared)) if has_queries else select
 
 
 def _can_run_once(rows: Select, order: Sequence[SortKey]) -> bool:

@@ -172,6 +172,13 @@ class Selectivity:
             return max(len(pinning), 1)
         return sum([self._items(value) if isinstance(value, Items) else 1 for value in pinning])
 
+    def listed(self, conditions: Sequence[Scalar], column_id: int) -> float:
+        """Return how many values some conditions allow a column; infinity unless they list them."""
+        found = [each for _, each in map(self._constraints.read, conditions) if each is not None and each.values]
+        return min(
+            [self.values(each.values) for each in found if self._table.columns[each.position].column_id == column_id], default=math.inf
+        )
+
     def _items(self, array: Items) -> float:
         is_known = self._assumptions.knows(array.condition.operands[1])
         count = self._assumptions.peek(lambda parameters: len(values_for(array, parameters))) if is_known else None

@@ -58,6 +58,8 @@ JOINED_ROW_PAIRS = 0.25
 """A row that a hash join gives takes as long as so many pairs: about 6 ns."""
 DUCKDB_KEPT_ROWS = 30
 """DuckDB adds so many rows to a hash table, or sorts them for a window, at the cost of one row in the row executor: 110 ns each."""
+JOINED_ROWS_MIN = 1_000
+"""A smaller hash table costs too little to estimate."""
 DUCKDB_ROW_COST = 1.0
 """Cost of taking a row from DuckDB."""
 DUCKDB_COLUMN_COST = 100.0
@@ -81,7 +83,7 @@ JOIN_ERROR = 4
 def duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> float:
     """Return what DuckDB would cost in place of a query's plan.  operators: as `walk_plan` lists them."""
     plan = operators[0]
-    as_of = sorted_inputs(query) if any(isinstance(each, Scan) and _finds_neighbours(each) for each in operators) else set()
+    as_of = sorted_inputs(query) if any(isinstance(each, Scan) and _has_outer_bound(each) for each in operators) else set()
     # A cheap plan uses up its budget only if it meets common values, and these multiply DuckDB's pairs too, but not its sorted rows.
     pairs = _pairs(plan, 1.0, scope, as_of) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST and not as_of else 1)
     cells, cost = dict[str, float](), DUCKDB_COST + pairs / DUCKDB_PAIRS
@@ -103,15 +105,15 @@ def duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> fl
     limits = list(filter(_stops_source, operators))
     if isinstance(query, Select) and limits:
         cost += _cost_of_common_pairs(query, operators, cost, scope)
-    return cost + _cost_of_spared_groups(limits)
+    return cost + _cost_of_spared_work(limits, scope)
 
 
-def _cost_of_spared_groups(limits: Sequence[Operator]) -> float:
-    """Return what DuckDB pays to make all groups and windows below some LIMITs, where the row executor makes only the first ones."""
+def _cost_of_spared_work(limits: Sequence[Operator], scope: Scope) -> float:
+    """Return what DuckDB pays for all groups, windows and joins below some LIMITs, where the row executor makes only the first rows."""
     operators = {id(each): each for limit in limits for each in walk_plan(limit)}.values()
     # The estimate of a join may be far too high.
     rows_max = max([each.estimate.rows for each in operators if isinstance(each, Scan)], default=0.0)
-    return sum([min(_kept_rows(each), rows_max) for each in operators]) / DUCKDB_KEPT_ROWS
+    return sum([min(_kept_rows(each) + _joined_rows(each, scope), rows_max) for each in operators]) / DUCKDB_KEPT_ROWS
 
 
 def _kept_rows(operator: Operator) -> float:
@@ -119,6 +121,18 @@ def _kept_rows(operator: Operator) -> float:
     if isinstance(operator, Aggregate) and operator.presorted:
         return operator.source.estimate.rows if any(call.is_distinct for call in operator.aggregates) else operator.estimate.rows
     return operator.estimate.rows if isinstance(operator, Distinct) or (isinstance(operator, Window) and operator.presorted) else 0.0
+
+
+def _joined_rows(operator: Operator, scope: Scope) -> float:
+    """Return the rows that DuckDB hashes in place of an operator's lookups: those of the smaller side of each join."""
+    inners = [part.plan for part in operator.parts if isinstance(part, Subplan) and not part.is_constant]
+    outer_rows = operator.source.estimate.rows if isinstance(operator, Unary) else operator.estimate.rows
+    if outer_rows < JOINED_ROWS_MIN:
+        return 0.0
+    inners += [operator.inner] if isinstance(operator, NestedLoop) else []
+    scans = [each for inner in inners for each in walk_plan(inner) if isinstance(each, Scan) and each.access.is_correlated]
+    sources = [scope.planning.sources[each.input_name] for each in scans]
+    return sum([min(outer_rows, own_read(each, scope).plan.estimate.rows) for each in sources if each.tree is None])
 
 
 def _stops_source(operator: Operator) -> bool:
@@ -238,3 +252,9 @@ def _is_limited(plan: Operator) -> bool:
 def _finds_neighbours(scan: Scan) -> bool:
     """Tell whether a scan reads the first rows from a bound that an outer row gives."""
     return bool(scan.first_rows) and any(comparator_of(each) is not Comparator.EQ and is_correlated(each) for each in scan.access.taken)
+
+
+def _has_outer_bound(scan: Scan) -> bool:
+    """Tell whether a scan compares its rows with an outer row by more than equalities."""
+    conditions = (*scan.access.taken, *scan.conditions) if scan.in_duckdb.pairs else ()
+    return any(comparator_of(each) is not Comparator.EQ and is_correlated(each) for each in conditions)

@@ -297,7 +297,9 @@ class Planning:
             else:
                 # A join may repeat the rows that pass the table's own conditions.
                 own = None if self._is_united(name) else self.own_reads.get(found[0].input_name)
-                groups *= distinct_left(distinct, min(rows, own.plan.estimate.rows) if own else rows, self.selectivity(found[0]).rows)
+                selectivity = self.selectivity(found[0])
+                left = distinct_left(distinct, min(rows, own.plan.estimate.rows) if own else rows, selectivity.rows)
+                groups *= min(left, selectivity.listed(found[0].conditions(), found[1])) if own else left
         return min(max(groups, 1.0), rows)
 
     def column(self, name: str) -> ColumnRef:

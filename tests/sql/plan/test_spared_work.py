@@ -160,6 +160,15 @@ def test_the_budget_counts_the_groups_that_only_duckdb_would_make(database, quer
     assert budget(database, query) >= budget(database, few_groups) + 900
 
 
+def test_the_budget_counts_the_join_that_only_duckdb_would_finish(database):
+    query = "SELECT id FROM visits a WHERE is_odd OR EXISTS (SELECT FROM {} b WHERE b.id = a.seconds) ORDER BY code LIMIT 2"
+    assert budget(database, query.format("visits")) >= budget(database, query.format("sites")) + 300
+
+
+def test_a_list_of_values_bounds_the_number_of_groups(database):
+    assert estimate(database, "SELECT DISTINCT site FROM visits WHERE site IN (3, 4, 5)") == 3
+
+
 def test_the_budget_is_lower_if_join_keys_filter_a_large_table(database, monkeypatch):
     queries = ("SELECT v.* FROM sites s JOIN visits v ON v.id = s.owner WHERE s.id < 9", "SELECT code FROM visits WHERE site = 7")
     joined, alone = (budget(database, query) for query in queries)
