@@ -22,6 +22,7 @@ from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, Ta
 from dsdb.sql.ir.rewriting import find_relations, relations_in, with_children
 from dsdb.sql.ir.scalars import MIRRORED, AggregateCall, ColumnRef, Comparison, Constant, Parameter, Scalar, conjuncts_of
 from dsdb.sql.plan.assumptions import Assumptions
+from dsdb.sql.plan.rewrites.anti_joins import make_anti_joins
 from dsdb.sql.plan.rewrites.conditions import (
     derive_from_disjunctions,
     factor_disjunctions,
@@ -113,6 +114,7 @@ RULES: Sequence[tuple[Rule, int]] = (
     # Last, because a pushed condition no longer uses the columns of its item.
     (remove_unused_joins, _JOINS),
     (remove_unused_matches, _JOINS),
+    (make_anti_joins, _JOINS),
     (remove_unused_columns, _DERIVED),
     # It also looks into the queries in FROM, which now have only the outputs that are used.
     (remove_repeating_joins, _JOINS | _DERIVED | _SUB_QUERIES),

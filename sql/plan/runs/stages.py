@@ -20,6 +20,7 @@ from dsdb.sql.duckdb.dense_keys import with_gaps_in_keys
 from dsdb.sql.duckdb.evaluation_order import in_written_order
 from dsdb.sql.duckdb.formulas.offers import with_late_quotients
 from dsdb.sql.duckdb.large_values import large_values_as_tables
+from dsdb.sql.duckdb.outer_bounds import with_compared_bounds
 from dsdb.sql.duckdb.printer import DUCKDB, duckdb_output, duckdb_sql, with_shared_summands
 from dsdb.sql.duckdb.whole_partitions import with_joined_partitions
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
@@ -241,6 +242,7 @@ def query_sql(
 
     query = with_joined_partitions(with_parameters(transformed(query, completed), parameters))
     query = with_late_quotients(query, duckdb_sql)
+    query = transformed(query, with_compared_bounds)
     query = with_as_of_joins(transformed(query, with_gaps_in_keys) if is_large else query)
     query = transformed(query, with_shared_summands)
     if isinstance(query, Select) and not query.is_star:

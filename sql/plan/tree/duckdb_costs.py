@@ -8,6 +8,7 @@ The result is the row executor's budget (`duckdb_parts.adaptive`).
 import itertools
 import math
 from collections.abc import Sequence, Set
+from typing import NamedTuple
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ir.properties import is_grouped
@@ -43,6 +44,7 @@ from dsdb.sql.plan.tree.scope import Scope
 with deferrable_imports():
     from dsdb.sql.catalog.virtual.indexes import layout_of
     from dsdb.sql.duckdb.as_of_joins import sorted_inputs
+    from dsdb.sql.duckdb.outer_bounds import compared_inputs
     from dsdb.sql.plan.tree.skewed_joins import common_pairs
 
 DUCKDB_COST = 1_000
@@ -80,12 +82,20 @@ JOIN_ERROR = 4
 """The rows that a lookup join finds may be overestimated so many times, because a few common values raise the mean."""
 
 
+class _Bounded(NamedTuple):
+    """The tables that DuckDB searches by an outer row's bound without making pairs: by an ASOF join, or by their extreme values."""
+
+    sorted: Set[str] = frozenset()
+    compared: Set[str] = frozenset()
+
+
 def duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> float:
     """Return what DuckDB would cost in place of a query's plan.  operators: as `walk_plan` lists them."""
     plan = operators[0]
-    as_of = sorted_inputs(query) if any(isinstance(each, Scan) and _has_outer_bound(each) for each in operators) else set()
+    has_bounds = any(isinstance(each, Scan) and _has_outer_bound(each) for each in operators)
+    bounded = _Bounded(sorted_inputs(query), compared_inputs(query)) if has_bounds else _Bounded()
     # A cheap plan uses up its budget only if it meets common values, and these multiply DuckDB's pairs too, but not its sorted rows.
-    pairs = _pairs(plan, 1.0, scope, as_of) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST and not as_of else 1)
+    pairs = _pairs(plan, 1.0, scope, bounded) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST and not any(bounded) else 1)
     cells, cost = dict[str, float](), DUCKDB_COST + pairs / DUCKDB_PAIRS
     for each in operators:
         if isinstance(each, Scan):
@@ -194,13 +204,13 @@ def _cells_of_lookup(scan: Scan, scope: Scope) -> float:
     return 0.0 if statistics is None else statistics.rows * cells_of_row(scan.table, scan.wanted)
 
 
-def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer: Operator | None = None) -> float:
+def _pairs(operator: Operator, runs: float, scope: Scope, bounded: _Bounded, outer: Operator | None = None) -> float:
     """Return the pairs of rows that DuckDB would compare in place of some runs of a plan.
 
-    as_of: the tables that it sorts instead.  outer: gives a row for each run.
+    outer: gives a row for each run.
     """
     if isinstance(operator, Scan):
-        return _pairs_of_scan(operator, runs, scope, as_of, outer)
+        return _pairs_of_scan(operator, runs, scope, bounded, outer)
     source = operator.source if isinstance(operator, Unary) else None
     each_row, pairs = runs if source is None else runs * source.estimate.rows, 0.0
     if (isinstance(operator, NestedLoop) and not operator.arguments.columns) or (isinstance(operator, HashJoin) and not operator.keys):
@@ -208,24 +218,26 @@ def _pairs(operator: Operator, runs: float, scope: Scope, as_of: Set[str], outer
         pairs += each_row * operator.inner.estimate.rows
     for part in operator.parts:
         if isinstance(part, Subplan) and part.is_constant:
-            pairs += _pairs(part.plan, 1.0, scope, as_of)
+            pairs += _pairs(part.plan, 1.0, scope, bounded)
         elif isinstance(part, Subplan):
-            pairs += _pairs(part.plan, _distinct_runs(part.arguments, each_row, scope), scope, as_of, outer or source)
+            pairs += _pairs(part.plan, _distinct_runs(part.arguments, each_row, scope), scope, bounded, outer or source)
         elif isinstance(operator, NestedLoop) and part is operator.inner:
             is_sub_query = operator.kind.only_filters or _is_limited(part)
             inner_runs = _distinct_runs(operator.arguments, each_row, scope) if is_sub_query else each_row
-            pairs += _pairs(part, inner_runs, scope, as_of, outer or source)
+            pairs += _pairs(part, inner_runs, scope, bounded, outer or source)
         else:
-            pairs += _pairs(part, runs, scope, as_of, outer)
+            pairs += _pairs(part, runs, scope, bounded, outer)
     return pairs
 
 
-def _pairs_of_scan(scan: Scan, runs: float, scope: Scope, as_of: Set[str], outer: Operator | None) -> float:
+def _pairs_of_scan(scan: Scan, runs: float, scope: Scope, bounded: _Bounded, outer: Operator | None) -> float:
     if outer is not None and _finds_neighbours(scan) and not _is_one_value(outer):
         # DuckDB may look for the neighbours of all outer rows, before a join or a LIMIT drops most of them.
         sources = [scope.planning.sources[each.input_name] for each in walk_plan(outer) if isinstance(each, Scan)]
         runs = max([runs, *[own_read(each, scope).plan.estimate.rows for each in sources if each.tree is None]])
-    if scan.input_name not in as_of:
+    if scan.input_name in bounded.compared:
+        return runs * min(scan.in_duckdb.pairs, SORTED_ROW_PAIRS)
+    if scan.input_name not in bounded.sorted:
         return runs * scan.in_duckdb.pairs
     source = scope.planning.sources[scan.input_name]
     rows = scan.in_duckdb.pairs if source.tree else own_read(source, scope).plan.estimate.rows

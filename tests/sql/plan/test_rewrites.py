@@ -164,6 +164,7 @@ EFFECTS = [
     ),
     ("rule_out_contradictions", "rows", "SELECT id FROM tasks WHERE state IN ('a', 'b') AND state ~ '^c'", "One-Time Filter: false"),
     ("rule_out_contradictions", "rows", "SELECT 1 FROM tasks WHERE (state IN ('a', 'b') OR state = 'c') AND state > 'd'", "Filter: false"),
+    ("make_anti_joins", "rows", "SELECT a.id FROM posts a LEFT JOIN posts b ON b.stars > a.stars WHERE b.id IS NULL", "Anti Join"),
     ("factor_disjunctions", "rows", "SELECT id FROM posts WHERE (stars = 1 AND id > 7) OR stars = 1", "Filter: (stars = 1)"),
     ("remove_unused_matches", "engine", "SELECT count(DISTINCT u.name) FROM users u JOIN posts p ON p.tenant = u.tenant", "EXISTS"),
     ("imply_not_null", "engine", "SELECT name FROM users WHERE id IN (SELECT owner FROM tasks)", "tasks_owner_idx"),
@@ -276,6 +277,19 @@ TRAPS = [
     "WITH w AS (SELECT id FROM users WHERE id < 3) SELECT a.id, b.id FROM w a, w b WHERE a.id = 1",
     "SELECT id FROM users WHERE (id, tenant) IN (SELECT author, tenant FROM posts) OR NOT (id, tenant) IN (SELECT author, 1 FROM posts)",
     "SELECT id FROM users WHERE (SELECT max(stars) FROM (SELECT * FROM posts) p WHERE author = users.id) BETWEEN 2 AND 3",
+    # Left joins that keep only the rows without a match, and some that keep more.
+    *[
+        f"SELECT a.id{more} FROM posts a LEFT JOIN users b ON b.tenant = a.tenant AND b.id > a.author {rest}"
+        for more, rest in [
+            ("", "WHERE b.id IS NULL"),
+            ("", "AND b.score > 1 WHERE b.tenant IS NULL AND a.stars > 1"),
+            ("", "WHERE b.score IS NULL"),
+            ("", "WHERE b.id IS NULL OR a.stars = 1"),
+            (", b.score", "WHERE b.id IS NULL"),
+            (", t.id", "LEFT JOIN tasks t ON t.id = coalesce(b.id, 1) WHERE b.id IS NULL"),
+            (", t.id", "RIGHT JOIN tasks t ON t.id = a.id WHERE b.id IS NULL"),
+        ]
+    ],
     # Contradictions, and conditions that only look like them.
     "SELECT id FROM posts WHERE stars <= 3 AND stars >= 3 AND stars <> 2 AND stars IN (1, NULL, 3)",
     "SELECT id FROM users WHERE score = 1.0 AND score = 1.00 AND score = 1",
