@@ -85,16 +85,26 @@ def can_run_once(rows: Select) -> bool:
 
 def with_compared_bounds(select: Relational) -> Relational:
     """Rewrite the scalars of a node that is about to be printed."""
+    if not isinstance(select, Select) or not any(map(_bounded_rows, select.sub_queries)):
+        return select
 
     def compared(node: Scalar) -> Scalar | None:
-        if (found := _bounded_rows(node)) is None:
+        if (test := _as_comparison(node)) is None:
             return node if isinstance(node, SubQuery) else None
-        rows, (own, operator, outer) = found
-        values = sub_query(SubQueryKind.ANY, replace(rows, outputs=(Output(f"bound_{own.name}", own),)), own.type)
-        return coalesce_of([quantified(outer, _MIRRORED[operator], values), constant(False, BOOL)], BOOL)
+        return coalesce_of([test, constant(False, BOOL)], BOOL)
 
-    has_queries = isinstance(select, Select) and select.sub_queries
-    return with_own_scalars(select, lambda scalar: rewritten(scalar, compared)) if has_queries else select
+    # In a conjunct, NULL is as good as false, and DuckDB then makes a semi-join.
+    where = conjunction([_as_comparison(each) or each for each in conjuncts_of(select.where)])
+    return with_own_scalars(replace(select, where=where), lambda scalar: rewritten(scalar, compared))
+
+
+def _as_comparison(exists: Scalar) -> Scalar | None:
+    """Return the comparison that is true exactly if such an EXISTS is; None for any other scalar."""
+    if (found := _bounded_rows(exists)) is None:
+        return None
+    rows, (own, operator, outer) = found
+    values = sub_query(SubQueryKind.ANY, replace(rows, outputs=(Output(f"bound_{own.name}", own),)), own.type)
+    return quantified(outer, _MIRRORED[operator], values)
 
 
 def compared_inputs(query: Query) -> set[str]:
