@@ -330,6 +330,8 @@ def _orders(state: QueryState, select: exp.Select, scope: QueryScope, items: Seq
             continue
         raw = element.this
         item = _output_at_position(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
+        if item is None and select.args.get("distinct") is not None:
+            item = _output_with_query(raw, items)
         node = _output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.ORDER_BY), items)
         bound.append(ordered(element, _using_key(element, node, items)))
     return bound
@@ -379,7 +381,9 @@ def _distinct_on(
     nodes: list[Scalar] = []
     for raw in on.expressions:
         item = _output_at_position(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
-        nodes.append(_output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.SELECT), items))
+        item = item or _output_with_query(raw, items)
+        node = _output(item) if item is not None else _sorted_query(raw, select, orders)
+        nodes.append(node or _matched(state.scalar(raw, scope, Clause.SELECT), items))
     for element in [each for each in (select.args["order"].expressions if orders else ()) if each.args.get("using")]:
         asked = [_using_key(element, node, items) if node.type.is_text else node for node in nodes]
         nodes = [key if _is_among(key, sorted_values(orders)) else node for key, node in zip(asked, nodes)]
@@ -388,6 +392,14 @@ def _distinct_on(
         if not _is_among(order.value, nodes) and not all(_is_among(node, before) for node in nodes):
             raise InvalidColumnReferenceError("SELECT DISTINCT ON expressions must match initial ORDER BY expressions")
     return nodes
+
+
+def _sorted_query(raw: exp.Expr, select: exp.Select, orders: Sequence[SortKey]) -> Scalar | None:
+    """Return the sort key that repeats an expression with a sub-query, or None."""
+    elements = select.args["order"].expressions if orders and find(raw, exp.Query) else ()
+    # A row in ORDER BY has several keys.
+    pairs = zip(elements, orders) if len(elements) == len(orders) else ()
+    return next((key.value for element, key in pairs if _is_same_text(raw, element.this)), None)
 
 
 def _is_among(node: Scalar, others: Sequence[Scalar]) -> bool:
@@ -431,10 +443,18 @@ def _grouped_output(raw: exp.Expr, scope: QueryScope, items: Sequence[_Item]) ->
     item = _output_at_position(raw, items, Clause.GROUP_BY)
     if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
         item = _named_output(raw, items, Clause.GROUP_BY)
-    if item is None and find(raw, exp.Query):
-        # Each binding of a sub-query gives it other DuckDB names, so only the unbound expressions can be equal.
-        item = next((each for each in items if each.raw is not None and each.raw.unalias().unnest() == raw.unnest()), None)
-    return item
+    return item or _output_with_query(raw, items)
+
+
+def _output_with_query(raw: exp.Expr, items: Sequence[_Item]) -> _Item | None:
+    """Return the output that repeats an expression with a sub-query, or None."""
+    outputs = items if find(raw, exp.Query) else ()
+    return next((each for each in outputs if each.raw is not None and _is_same_text(raw, each.raw.unalias())), None)
+
+
+def _is_same_text(raw: exp.Expr, other: exp.Expr) -> bool:
+    """Compare unbound expressions.  Each binding of a sub-query gives it other DuckDB names, so bound ones are never equal."""
+    return raw.unnest() == other.unnest()
 
 
 def _add_key(state: QueryState, grouping: Grouping, bound: Scalar, *, is_computed: bool = False) -> GroupKey:

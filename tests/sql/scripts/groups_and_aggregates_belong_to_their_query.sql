@@ -199,6 +199,26 @@ SELECT (SELECT s.shop + 1), count(*) FROM sale s GROUP BY (SELECT s.shop + 1) OR
 3 | 1
 SELECT 2
 
+# DISTINCT and ORDER BY may repeat a sub-query too.
+
+SELECT DISTINCT (SELECT s.shop + 1) AS later FROM sale s ORDER BY (SELECT s.shop + 1) DESC;
+---
+later
+3
+2
+SELECT 2
+
+SELECT DISTINCT ON ((SELECT s.shop + 1)) id FROM sale s ORDER BY (SELECT s.shop + 1), id DESC;
+---
+id
+2
+3
+SELECT 2
+
+SELECT DISTINCT ON ((SELECT s.shop + 1)) id FROM sale s ORDER BY (SELECT s.shop + 2), id DESC;
+---
+42P10 SELECT DISTINCT ON expressions must match initial ORDER BY expressions
+
 # Arguments are not computed for the rows that FILTER drops, also in DuckDB.
 
 CREATE TABLE tens AS SELECT n, n % 10 AS ten FROM generate_series(1, 3000) AS g(n);
