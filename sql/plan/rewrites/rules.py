@@ -22,7 +22,6 @@ from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, Ta
 from dsdb.sql.ir.rewriting import find_relations, relations_in, with_children
 from dsdb.sql.ir.scalars import MIRRORED, AggregateCall, ColumnRef, Comparison, Constant, Parameter, Scalar, conjuncts_of
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.rewrites.anti_joins import make_anti_joins
 from dsdb.sql.plan.rewrites.conditions import (
     derive_from_disjunctions,
     factor_disjunctions,
@@ -33,7 +32,6 @@ from dsdb.sql.plan.rewrites.conditions import (
 )
 from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_contradictions
-from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
 from dsdb.sql.plan.rewrites.filters import (
     drop_pinned_keys,
     filter_common_tables,
@@ -51,7 +49,6 @@ from dsdb.sql.plan.rewrites.nesting import (
     merge_sub_queries,
     unpack_arrays,
 )
-from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
 from dsdb.sql.plan.rewrites.unused import (
     compare_with_extremes,
     inline_values,
@@ -65,6 +62,9 @@ from dsdb.sql.plan.rewrites.unused import (
 from dsdb.sql.types.sql_type import BOOL
 
 with deferrable_imports():
+    from dsdb.sql.plan.rewrites.anti_joins import make_anti_joins
+    from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
+    from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
     from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
 
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
