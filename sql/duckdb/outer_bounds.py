@@ -99,7 +99,7 @@ def with_compared_bounds(select: Relational) -> Relational:
 
 
 def _as_comparison(exists: Scalar) -> Scalar | None:
-    """Return the comparison that is true exactly if such an EXISTS is; None for any other scalar."""
+    """Return the ANY comparison that replaces an EXISTS with one inequality; None for any other scalar.  It may be NULL for false."""
     if (found := _bounded_rows(exists)) is None:
         return None
     rows, (own, operator, outer) = found
@@ -114,7 +114,7 @@ def compared_inputs(query: Query) -> set[str]:
 
 
 def _bounded_rows(node: Scalar) -> tuple[Select, Link] | None:
-    """Return the query of such an EXISTS without its inequality, and that inequality; None for any other scalar."""
+    """Split an EXISTS with one inequality into its remaining query and that inequality.  Return None for any other scalar."""
     if not isinstance(node, SubQuery) or node.kind is not SubQueryKind.EXISTS or not isinstance(query := node.query, Select):
         return None
     links = links_of(query, free_columns(query))
