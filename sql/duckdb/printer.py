@@ -20,6 +20,7 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.duckdb.casts import duckdb_cast, duckdb_type
+from dsdb.sql.duckdb.constant_folding import with_constants_folded
 from dsdb.sql.duckdb.evaluation_order import (
     duckdb_coalesce,
     duckdb_condition,
@@ -45,7 +46,7 @@ from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
 from dsdb.sql.duckdb.shared_operands import COPIED_CHARS_MAX, UNCUT_CHARS_MAX, hidden_if_deep, in_segments, with_shared_operands
 from dsdb.sql.errors import SqlError
-from dsdb.sql.functions import FunctionKind, Volatility
+from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import (
     DUCKDB_NAMES,
     OrderedValues,
@@ -65,7 +66,6 @@ from dsdb.sql.functions.decimals import (
     lack_common_type,
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
-from dsdb.sql.functions.memory_limits import LENGTHENING
 from dsdb.sql.functions.python_udfs import duckdb_message
 from dsdb.sql.functions.short_decimals import duckdb_plain_call, forms_of, long_decimal, with_short_division
 from dsdb.sql.functions.sort_keys import duckdb_equality_key, duckdb_first_of_keys, duckdb_sort_key
@@ -117,13 +117,10 @@ from dsdb.sql.ir.sharing import is_evaluated_apart
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.times import DUCKDB_CLOCK
 from dsdb.sql.types.duckdb_operands import Operand, PrintedCall, constant_operand, invoked, once, render_constant, typed
-from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, INT, INTERVAL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import INTERVAL_MICROSECONDS_MAX, INTERVAL_TOO_LONG
-
-_COMPUTED_CHARS_MAX = 1000
-"""The printer computes nothing from a longer text."""
 
 
 def duckdb_output(column_sql: str, type_: SqlType) -> str:
@@ -140,6 +137,14 @@ def _fitting_interval(span: str) -> str:
 
 def duckdb_sql(bound: Scalar) -> str:
     """Print a bound scalar for DuckDB."""
+    if (folded := with_constants_folded(bound)) is not bound:
+        # A template may refuse a constant, such as a bad pattern.  As it was written, only a row that needs it raises the error.
+        with suppress(SqlError):
+            return _whole_sql(folded)
+    return _whole_sql(bound)
+
+
+def _whole_sql(bound: Scalar) -> str:
     text = duckdb_with_draws(bound, render) or render(bound)
     if len(text) <= UNCUT_CHARS_MAX or (cut := hidden_if_deep(in_segments(bound))) is bound:
         return text
@@ -281,50 +286,9 @@ def _render_call(node: Call) -> str:
         return _render_folded(node)
     if overload.key in ROUNDINGS and (rounded := estimated_rounding(node, render)) is not None:
         return rounded
-    operands = _render_operands(node, duckdb_sql if overload.kind is FunctionKind.SET else render)
-    if callable(overload.duckdb) or overload.key in FAST_PATHS:
-        # If a text fails, or the template refuses it, the call stays as written.  Then only a row that needs it raises the error.
-        with suppress(SqlError):
-            if (computed := _with_constant_texts(node)) is not node:
-                triples = zip(nodes, computed.operands, operands)
-                return _shared_call_sql(computed, [sql if new is old else typed(render(new), new.type) for old, new, sql in triples])
-    return _shared_call_sql(node, operands)
-
-
-def _shared_call_sql(node: Call, operands: list[Operand]) -> str:
-    """Print a call, given the SQL of its operands.  A scalar call shares those that its template repeats."""
-    if node.overload.kind is FunctionKind.SET:
-        return _call_sql(node, operands)
-    return with_shared_operands(partial(_call_sql, node), node.operands, operands)
-
-
-def _with_constant_texts(node: Call) -> Call:
-    """Compute the arguments that are texts made of constants, since templates translate only constant patterns, formats and units.
-
-    note ~ ('^' || $1)   ─▶   note ~ '^abc'       the parameters of this run are constants by now
-
-    Raises: SqlError if an argument fails.
-    """
-    for at, argument in enumerate(node.arguments):
-        if type(argument) is not Constant and argument.type.is_text and _is_made_of_constants(argument) and is_fixed(argument):
-            value = constant(compile_scalar(argument, {})((), ()), argument.type)
-            node = node.with_arguments([*node.arguments[:at], value, *node.arguments[at + 1 :]])
-    return node
-
-
-def _is_made_of_constants(node: Scalar) -> bool:
-    """Tell whether a scalar is cheap, and has the same value in every session and run.  Plans keep their printed text."""
-    if not node.type.is_text and node.type not in (INT, BIGINT, BOOL):
-        return False
-    if isinstance(node, Constant):
-        return not isinstance(node.value, str) or len(node.value) <= _COMPUTED_CHARS_MAX
-    if isinstance(node, Call):
-        overload = node.overload
-        is_builtin = node.routine is None and node.reduction is None and node.domain_test is None
-        if not is_builtin or overload.volatility is not Volatility.IMMUTABLE or overload.reads_catalog or node.name in LENGTHENING:
-            return False
-    # Chains of operators are deep on the left, so a column is found sooner from the right.
-    return isinstance(node, Call | Cast | Coalesce) and all(map(_is_made_of_constants, reversed(node.operands)))
+    if overload.kind is FunctionKind.SET:
+        return _call_sql(node, _render_operands(node, duckdb_sql))
+    return with_shared_operands(partial(_call_sql, node), nodes, _render_operands(node, render))
 
 
 def _is_plain_call(node: Call) -> bool:
