@@ -8,6 +8,7 @@ import enum
 import hashlib
 import re
 import statistics
+import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -32,6 +33,8 @@ FACTOR, TIME_MS_MIN, ROWS_MIN = 10, 20, 1_000
 """A cliff costs more than so many times as much as in PostgreSQL, and more than so much processor time or so many rows."""
 TIMED_RUNS = 5
 """The time of a slow statement is the median of so many runs.  The first plans it and fills caches, and any may meet background work."""
+IDLE_SHARE, IDLE_LOOK_S, IDLE_LOOKS_MAX = 0.1, 0.1, 50
+"""A server is idle if it uses less than this share of a processor for so long."""
 RESULT_ROWS_MAX = 2_000
 """Statements that give or write more rows are left out: they take long, and both databases must read much."""
 CLIFF, ANSWER, ERROR, TIMEOUT = "cliff", "other answer", "error", "timeout"
@@ -79,6 +82,14 @@ class _Session(NamedTuple):
             count, rows = cursor.rowcount, cursor.fetchall() if cursor.description else []
         time_ms = 1000 * (precise_cpu_s(self.pid) - begun)
         return _Run(comparable(statement.sql, count, rows), count, time_ms)
+
+    def wait_until_idle(self) -> None:
+        """Wait for the end of the server's background work, such as that after a large write was rolled back."""
+        for _ in range(IDLE_LOOKS_MAX):
+            begun = precise_cpu_s(self.pid)
+            time.sleep(IDLE_LOOK_S)
+            if precise_cpu_s(self.pid) - begun < IDLE_SHARE * IDLE_LOOK_S:
+                return
 
     def median_ms(self, statement: Statement, first: _Run, limit_ms: float = 0.0) -> float:
         """Run a statement until it is clear on which side of a limit the median lies.  Raises psycopg.Error."""
@@ -170,6 +181,7 @@ class Databases:
             our_ms = self._ours.median_ms(statement, ours, max(FACTOR * their_ms, TIME_MS_MIN))
         if our_ms > max(FACTOR * their_ms, TIME_MS_MIN):
             # Other processes, or a cache that fills, can slow several runs in a row.  So a second series must confirm the first.
+            self._ours.wait_until_idle()
             our_ms = self._ours.median_ms(statement, self._ours.run(statement), max(FACTOR * their_ms, TIME_MS_MIN))
         is_cliff = our_ms > max(FACTOR * their_ms, TIME_MS_MIN)
         return Verdict(CLIFF if is_cliff else "", f"dsdb takes {our_ms:.1f} ms, PostgreSQL {their_ms:.1f}")
