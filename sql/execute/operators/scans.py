@@ -242,7 +242,7 @@ class ScanReader:
         self._is_merged = has_several and scan.is_ordered and bool(scan.merged or self._entries.buckets)
         self._is_reversed = has_several and scan.is_backwards and not self._is_merged
         # Only the compiled function tests the value of an outer row.
-        self.find = LateFunction(access.finder() if access.residual and access.is_correlated else access.find, access.finder)
+        self.find = LateFunction(access.finder() if access.tests_outer_values else access.find, access.finder)
         """Returns the keys or spans for some parameters."""
         self.finds_at_once = not (access.has_array or access.skipped is not None or self._is_merged or self._is_reversed)
         """Whether `find` does all that `located` does for a light run."""

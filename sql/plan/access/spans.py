@@ -272,12 +272,15 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         """Whether an outer row narrows the spans."""
         return _has_outer_column(*self.taken)
 
+    @property
+    def tests_outer_values(self) -> bool:
+        """Whether the values of an outer row may fail the residual before any row is read."""
+        return bool(self.residual) and _has_outer_column(*self.taken, *self.residual)
+
     def _tests_of_pinned(self) -> Iterator[tuple[int, Value]]:
-        """Yield the residual of each column that an outer row may pin, as a function of its value, and the column's place in `equal`."""
-        if not self.residual or not self.is_correlated:
-            return
-        tests = [each for each in self.residual if is_harmless(each) and not _has_outer_column(each)]
-        for place, position in enumerate(rows_of(self.table).key_positions[: len(self.equal)]):
+        """Yield the residual of each pinned column, as a function of its value, and the column's place in `equal`."""
+        tests = list(filter(is_harmless, self.residual)) if self.tests_outer_values else []
+        for place, position in enumerate(rows_of(self.table).key_positions[: len(self.equal)] if tests else ()):
             own, type_ = {name: 0 for name, at in self.columns.items() if at == position}, self.table.columns[position].type
             condition = conjunction([each for each in tests if (names := column_names([each])) and names <= own.keys()])
             # Only then is the pinned value the datum that the rows have.
