@@ -322,11 +322,25 @@ class DuckdbQuery(Operator, frozen=True, kw_only=True, eq=False):
 
 
 class Replanned(NamedTuple):
-    """What a run did in place of a `DuckdbQuery`: the plans of its early values, and that of the rest, which had these parameters."""
+    """What a run did in place of a `DuckdbQuery`: the plans of its early values, and that of the rest, which had these parameters.
+
+    purpose: of the `Fallback`, if the rest is one.
+    """
 
     values: Sequence[Operator]
     rest: Operator | None = None
     parameters: Sequence[Datum] = ()
+    purpose: str = ""
+
+
+class Fallback(NamedTuple):
+    """A plan that does without an assumption of the first one (`dsdb.sql.plan.tree.fallbacks`).
+
+    purpose: for EXPLAIN.  plan: makes it for a run with some parameters.
+    """
+
+    purpose: str
+    plan: Callable[[Sequence[Datum]], LatePlan]
 
 
 class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
@@ -337,10 +351,10 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     budget: int
     duckdb_runs: int
     """How many first runs go to DuckDB at once, because the rows are expected to cost more than the budget."""
-    may_end_early: bool = False
-    """Whether the rows get a short trial before these runs, because they may well not reach their costly part."""
-    for_common_values: Callable[[Sequence[Datum]], LatePlan | None] | None = None
-    """Makes a second plan for the row executor, for a run with some parameters (`dsdb.sql.plan.tree.skewed_joins`)."""
+    probes: tuple[int, ...] = ()
+    """The budget of a short trial in each of the very first runs, which do not count among these; 0 for none."""
+    fallbacks: Callable[[], Sequence[Fallback]] = tuple
+    """Returns further plans for the row executor, which a run tries in their order if the first uses up its budget."""
 
     @property
     def is_unlikely(self) -> bool:
@@ -456,6 +470,10 @@ class With(Unary, frozen=True, kw_only=True, eq=False):
     queries: tuple[tuple[str, Operator], ...]
     writes: tuple[str, ...] = ()
     lazy: tuple[str, ...] = ()
+
+
+class Materialise(Unary, frozen=True, kw_only=True, eq=False):
+    """Runs its source once in the statement, and gives the same rows to each run of the inner plan in which it stands."""
 
 
 class ReadPresent(Unary, frozen=True, kw_only=True, eq=False):

@@ -3,10 +3,10 @@
     Adaptive    by rows, within a budget ─┬─ it suffices      give the rows
                                           └─ it is used up    drop them, run the query in DuckDB, and skip the trial for some runs
 
-A query whose lookups may have met a very common value gets one more short trial in between, with a plan for such values.
+In between, plans with other assumptions may get short trials (`dsdb.sql.plan.tree.fallbacks`).
 
-An estimate that is too low costs the budget, about one query in DuckDB, and less and less often.  One that is too high costs some
-runs in DuckDB, between which the row executor tries with a growing part of the budget.
+An estimate that is too low costs the budget, about one query in DuckDB, and less and less often.  If one is too high, a short
+trial in the second run mostly shows that.  Otherwise some runs go to DuckDB, between which the rows get a growing part of the budget.
 
 DuckDB refuses some queries, has narrower numbers, and evaluates expressions for more rows.  So if it fails, the row executor decides.
 
@@ -29,7 +29,18 @@ from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, Ou
 from dsdb.sql.execute.operators.duckdb_runs import gathered, row_parts, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler, RowsOf
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
-from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, DuckdbStep, EarlyValue, EarlyValues, KeySearch, LatePlan, Operator, Replanned
+from dsdb.sql.plan.operators import (
+    Adaptive,
+    DuckdbQuery,
+    DuckdbStep,
+    EarlyValue,
+    EarlyValues,
+    Fallback,
+    KeySearch,
+    LatePlan,
+    Operator,
+    Replanned,
+)
 from dsdb.sql.plan.tree.duckdb_costs import DUCKDB_COST, DUCKDB_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
 from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG, clear_frames
@@ -62,9 +73,9 @@ REPLANNED = "replanned"
 PARTS_MAX = 4
 """Plans of one part of a query for different values.  The oldest one is evicted."""
 SKIPPED_RUNS = 16
-"""After an early value has had too many rows, or a second plan has failed, so many runs do without it."""
-SECOND_PLAN_SHARE = 2
-"""The plan for common values gets one of so many parts of the first plan's budget."""
+"""After an early value has had too many rows, or a fallback has failed, so many runs do without it."""
+FALLBACK_SHARE = 2
+"""A fallback gets one of so many parts of the first plan's budget."""
 LATE_PLAN_TOKENS = 4 * TABLE_TOKENS
 """The work that the planning of `LateRows` is expected to take."""
 _VALUE_ERROR_CLASSES = ("21", "22", "23", "0A", "54001")
@@ -82,12 +93,11 @@ class Trials:
         self._is_unlikely = adaptive.is_unlikely
         self.duckdb_runs = adaptive.duckdb_runs
         """How many of the next runs go straight to DuckDB."""
-        self._may_end_early = adaptive.may_end_early
+        self._probes = adaptive.probes
         self._failures = 0
         """Tries that have failed since the last success."""
         self._repeats, self._failed_parameters = 0, 0
         """The last so many of `duckdb_runs` are only for the parameters with this hash."""
-        self._second = None if adaptive.for_common_values is None else _SecondPlan(adaptive, adaptive.for_common_values, compile_)
 
     @cached_property
     def by_rows(self) -> Producer:
@@ -96,24 +106,25 @@ class Trials:
 
     async def rows(self, run: Run) -> list[Row] | None:
         """Return the query's rows, or None if DuckDB must run it."""
-        is_probe, self._may_end_early = self._may_end_early, False
-        if self.duckdb_runs and not is_probe:
+        probes, self._probes = self._probes, self._probes[1:]
+        if probes and not probes[0]:
+            return None
+        if self.duckdb_runs and not probes:
             self.duckdb_runs -= 1
             if self.duckdb_runs >= self._repeats or _hash_of_parameters(run) == self._failed_parameters:
-                return None if self._second is None else await self._second.rows(run)
+                return await self._by_fallbacks(run)
             self.duckdb_runs = 0
         budget = self._budget
         if self._is_unlikely:
             budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, DUCKDB_COST), budget)
-        trial = run.with_budget(DUCKDB_COST if is_probe else budget)
+        trial = run.with_budget(probes[0] if probes else budget)
         try:
             rows = await self._rows_of(trial, ALL)
         except InfiniteFieldError:
             raise  # DuckDB would fail too, perhaps too late to run the statement again
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError) as error:
             clear_frames(error)
-            if is_probe:
-                self.duckdb_runs -= 1
+            if probes:
                 return None
             # DuckDB can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures = min(self._failures + 1, DUCKDB_RUNS_MAX.bit_length())
@@ -121,10 +132,20 @@ class Trials:
             is_repeatable = not (self._is_unlikely or self._adaptive.in_duckdb.is_correlated or are_heavy(run.values))
             self.duckdb_runs = max(runs, REPEATED_RUNS if is_repeatable else 0)
             self._repeats, self._failed_parameters = self.duckdb_runs - runs, _hash_of_parameters(run) if is_repeatable else 0
-            return None if self._second is None else await self._second.rows(run)
-        self._failures, self._is_unlikely, self.duckdb_runs = 0, False, 0 if is_probe else self.duckdb_runs
+            return await self._by_fallbacks(run)
+        self._failures, self._is_unlikely, self.duckdb_runs, self._probes = 0, False, 0 if probes else self.duckdb_runs, ()
         run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
         return rows
+
+    @cached_property
+    def _fallbacks(self) -> "list[_FallbackTrials]":
+        return [_FallbackTrials(self._adaptive, each, self._compile) for each in self._adaptive.fallbacks()]
+
+    async def _by_fallbacks(self, run: Run) -> list[Row] | None:
+        for fallback in self._fallbacks:
+            if (rows := await fallback.rows(run)) is not None:
+                return rows
+        return None
 
 
 class LateRows:
@@ -170,24 +191,25 @@ async def tried_rows(rows_of: RowsOf, run: Run, budget: int) -> list[Row] | None
     return rows
 
 
-class _SecondPlan:
-    """The trials of a query's plan for common values (`dsdb.sql.plan.tree.skewed_joins`)."""
+class _FallbackTrials:
+    """The trials of a query's further plan."""
 
-    def __init__(self, adaptive: Adaptive, plan: Callable[[Sequence[Datum]], LatePlan | None], compile_: Compiler) -> None:
-        self._replaced, self._budget, self._rows = adaptive.in_duckdb, adaptive.budget // SECOND_PLAN_SHARE, LateRows(plan, compile_)
+    def __init__(self, first: Adaptive, fallback: Fallback, compile_: Compiler) -> None:
+        self._first, self._purpose, self._rows = first, fallback.purpose, LateRows(fallback.plan, compile_)
         self._skipped_runs = 0
         """How many of the next runs do without a trial, because the last one has failed or had no plan."""
 
     async def rows(self, run: Run) -> list[Row] | None:
-        """Return the query's rows, or None if DuckDB must run it."""
+        """Return the query's rows, or None if this plan does not give them."""
         if self._skipped_runs or run.meter.is_heavy:
             self._skipped_runs = max(self._skipped_runs - 1, 0)
             return None
-        made = await self._rows.planned(run)
-        if made is None or made[0].root.estimate.cost > self._budget or (rows := await tried_rows(made[1], run, self._budget)) is None:
+        made, budget = await self._rows.planned(run), self._first.budget
+        is_cheap = made is not None and made[0].root.estimate.cost <= budget
+        if made is None or not is_cheap or (rows := await tried_rows(made[1], run, budget // FALLBACK_SHARE)) is None:
             self._skipped_runs = SKIPPED_RUNS
             return None
-        run.shared.get(REPLANNED, {})[self._replaced] = Replanned((), made[0].root)
+        run.shared.get(REPLANNED, {})[self._first.in_duckdb] = Replanned((), made[0].root, purpose=self._purpose)
         return rows
 
 

@@ -21,7 +21,7 @@ from dsdb.sql.execute.operators.read_ahead import is_plain
 from dsdb.sql.execute.operators.run import ALL, READ_ROWS, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey
-from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Project, RecursiveUnion, Scan, SetOperation, With
+from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Materialise, Operator, Project, RecursiveUnion, Scan, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row
@@ -233,6 +233,18 @@ def compile_cte_scan(scan: CteScan, compile_: Compiler) -> Producer:
         while wanted > 0 and (rows := await run.ctes[scan.name](run, had, wanted)):
             had, wanted = had + len(rows), await give(rows, run, consume, wanted)
         return wanted
+
+    return produce
+
+
+def compile_materialise(materialise: Materialise, compile_: Compiler) -> Producer:
+    """Compile a part of an inner plan that runs once, like a query of WITH."""
+    rows_of = compile_.rows(materialise.source)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        if rows_of not in run.shared:
+            await fill_once(run.shared, rows_of, run, partial(rows_of, run, ALL))
+        return await give(run.shared[rows_of], run, consume, wanted)
 
     return produce
 

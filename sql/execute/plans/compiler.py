@@ -49,6 +49,7 @@ PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compiler], Producer]] =
     operators.DuckdbQuery: duckdb_operators.compile_duckdb_query,
     operators.Adaptive: duckdb_operators.compile_adaptive,
     operators.CteScan: sets.compile_cte_scan,
+    operators.Materialise: sets.compile_materialise,
     operators.Window: windows.compile_window,
     operators.DuckdbStep: duckdb_operators.compile_duckdb_step,
     operators.ReadPresent: scans.compile_read_present,

@@ -207,11 +207,11 @@ class Describer:
         return node
 
     def _duckdb_query(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
-        values, rest, given = self._facts.replanned.get(query, ops.Replanned(()))
+        values, rest, given, purpose = self._facts.replanned.get(query, ops.Replanned(()))
         known = {*self._columns, *query.columns} if values else set[str]()
         if rest is not None and not values:
             node = self.node(rest, parameters)
-            node.details["Executor"] = "rows on the gateway, planned again for the most common values"
+            node.details["Executor"] = f"rows on the gateway, planned again {purpose}"
             return node
         node = self._in_duckdb(query, parameters) if rest is None else self._with_values(query, rest, given)
         for number, value in enumerate(values):
@@ -291,6 +291,9 @@ class Describer:
             before = node.details.pop("Rows Removed by Filter", 0)
             node.details["Rows Removed by Filter"] = passed.of_one_run(given.rows - passed.rows) + int(str(before))
         return node
+
+    def _materialise(self, materialise: ops.Materialise, parameters: Parameters) -> Node:
+        return self._above("Materialize", [materialise.source], parameters)
 
     def _project(self, project: ops.Project, parameters: Parameters) -> Node:
         node = self.node(project.source, parameters)
@@ -466,6 +469,7 @@ _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], N
     ops.Adaptive: Describer._adaptive,
     ops.CteScan: Describer._cte_scan,
     ops.Filter: Describer._filter,
+    ops.Materialise: Describer._materialise,
     ops.Project: Describer._project,
     ops.ProjectSet: Describer._project_set,
     ops.NextValues: Describer._next_values,

@@ -49,7 +49,7 @@ from dsdb.sql.plan.rewrites.filters import condition_below
 from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
 from dsdb.sql.plan.tree.joins import From, nested_loop, plan_from
 from dsdb.sql.plan.tree.results import calls_for_skipped, finished, limited, rows_of, sorted_count
-from dsdb.sql.plan.tree.scalars import appended, filtered, projected
+from dsdb.sql.plan.tree.scalars import appended, filtered, materialised, projected
 from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, NoOrderError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
@@ -85,7 +85,9 @@ def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
         # Only an index may give this order, because a sort here would evaluate it for rows that the outer query drops.
         order = with_sorted_values(request.order, partial(with_columns, values=dict(select.outputs)))
         plan = finished(plan_from(select, scope, rest._replace(order=order)), select, scope)
-    return filtered(plan, kept, scope)
+    # The rows are the same for all outer rows if only the conditions above them name these.
+    is_repeated = bool(kept and scope.outer) and len(kept) == len(request.conditions) and not request.order
+    return filtered(materialised(plan, [select], scope) if is_repeated else plan, kept, scope)
 
 
 def _has_windows(select: Select) -> bool:
@@ -129,7 +131,7 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
     from_ = From(select, scope, request.conditions)
     source = from_.plan(request._replace(rows=ALL_ROWS if is_blocked else rows))
     plans = [completed(source, ())]
-    if is_blocked and not source.estimate.is_single:
+    if is_blocked and not source.estimate.is_single and (scope.planning.options.may_stop_early or scope.outer):
         if has_groups and not select.group:
             with suppress(NoOrderError):
                 plans.append(completed(_first_rows(select, list(aggregates.values()), request.conditions, scope), ()))
@@ -144,6 +146,8 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
                 if min([plan.estimate.cost_of_first(request.rows) for plan in plans]) <= SHORTER_ORDER_COST_MIN:
                     break
     best = min(plans, key=lambda plan: plan.estimate.cost_of_first(request.rows))
+    if best is not plans[0] and not scope.outer:
+        scope.planning.unordered_cost = plans[0].estimate.cost
     is_plain = not (has_groups or has_windows or select.is_distinct or select.is_star)
     if is_plain and select.limit and request.columns is None and best.estimate.cost > LATE_FETCH_COST_MIN:
         return min([best, *_fetching_late(select, scope, request, best)], key=lambda plan: plan.estimate.cost_of_first(request.rows))

@@ -70,6 +70,8 @@ CORRELATED_ROWS_MAX = 100
 """DuckDB may find so many rows for each outer row.  With more, it should rather take the whole join."""
 FIRST_RUNS_MAX = 16
 """The more the rows are expected to exceed their budget, the later they are tried, but after so many runs at the latest."""
+SECOND_PROBE_COST = 10_000
+"""Before these, a query that runs a second time gets one trial of up to this cost, because its estimate may be far too high."""
 PERHAPS_NO_ROWS = 5
 """A part that is expected to give at most so many rows, or so many of a table's sample, often gives none."""
 UNKNOWN = Estimate(1_000.0, 5.0 * DUCKDB_COST, 5.0 * DUCKDB_COST)
@@ -202,6 +204,9 @@ def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuer
     # Only now, because the estimate by rows overrates its own parts in DuckDB as much.
     if any(_gets_join_keys(scan, scope) for scan in scans):
         budget = int(round(budget * FILTERED_JOIN_SHARE, -2))
+    probes: tuple[int, ...] = ()
+    if duckdb_runs and not scope.planning.options.is_rewritten:
+        probes = DUCKDB_COST if _may_end_early(by_rows, scope) else 0, min(SECOND_PROBE_COST, budget)
     return Adaptive(
         columns=by_rows.columns,
         estimate=by_rows.estimate,
@@ -209,7 +214,7 @@ def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuer
         in_duckdb=in_duckdb(),
         budget=budget,
         duckdb_runs=duckdb_runs,
-        may_end_early=duckdb_runs > 0 and not scope.planning.options.is_rewritten and _may_end_early(by_rows, scope),
+        probes=probes,
     )
 
 

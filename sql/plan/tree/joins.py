@@ -47,7 +47,7 @@ from dsdb.sql.plan.operators import Arguments, Estimate, Filter, HashJoin, JoinK
 from dsdb.sql.plan.rewrites.context import have_one_equality
 from dsdb.sql.plan.rewrites.filters import rejects_nulls
 from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
-from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, is_correlated, plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, is_correlated, materialised, plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, DuckdbOnlyError, NoOrderError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BOOL
@@ -375,6 +375,8 @@ class _JoinSearch:
         on, after = (due, []) if item.kind is JoinKind.INNER else (list(item.on), due)
         if outer is None:
             plan = self._plan(at, on, ordered, self._scope)
+            if self._scope.outer and isinstance(item.node, Derived) and not ordered.order:
+                plan = materialised(plan, [item.node, *_nodes(on)], self._scope)
         else:
             plans: list[Operator] = []
             if item.needs or item.may_repeat:
@@ -484,7 +486,9 @@ class _JoinSearch:
     def _hash_and_merge_joins(self, outer: Operator, at: int, on: Sequence[_Condition], rows: float | None) -> list[Operator]:
         """rows: those of the nested loop, if there is one.  Its estimate has seen the join's conditions at the item's tables."""
         item, scope, conditions = self._items[at], self._scope, self._hash_conditions(at, on)
-        plans: list[Operator] = [self._hash_join(outer, self._plan(at, conditions.own, WHOLE, scope), item, conditions, rows)]
+        inner = self._plan(at, conditions.own, WHOLE, scope)
+        inner = materialised(inner, [item.node, *_nodes(conditions.own)], scope, is_read_whole=True) if scope.outer else inner
+        plans: list[Operator] = [self._hash_join(outer, inner, item, conditions, rows)]
         merged = next((pair for pair in conditions.keys if self._order and _may_merge(pair, self._order[0].value)), None)
         if merged is not None and item.may_repeat and scope.is_trial and outer.estimate.rows * self._share >= MERGED_ROWS_MIN:
             keys = [merged, *[pair for pair in conditions.keys if pair is not merged]]

@@ -4,7 +4,7 @@ DuckDB gets the largest parts of a statement that have no effects and need no ro
 it.  If the row executor can run such a part too, both plans stand below an `Adaptive`.  The row executor runs whatever is above.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import filterfalse
 from typing import NamedTuple, assert_never
@@ -62,14 +62,13 @@ from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, DuckdbOnlyError, Executor,
 from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
-from dsdb.storage.datum import Datum
 
 with deferrable_imports():
     from dsdb.sql.duckdb.evaluation_order import has_guarded_query
     from dsdb.sql.plan.tree.early_values import early_values_of
     from dsdb.sql.plan.tree.expansions import plan_expansion
+    from dsdb.sql.plan.tree.fallbacks import fallbacks_of
     from dsdb.sql.plan.tree.partitions import plan_partitions
-    from dsdb.sql.plan.tree.skewed_joins import plan_for_common_values
 
 RECURSION_STEPS = 10
 """Steps that a recursive query is expected to take."""
@@ -135,18 +134,14 @@ def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tupl
         return filtered(in_duckdb(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
     by_rows = trial if scope.planning.options.executor is Executor.ROWS else with_its_columns(trial)
     plan = adaptive(query, by_rows, partial(in_duckdb, trial.estimate, lambda: by_rows), scope)
-    return filtered(_with_second_plan(plan, query, scope) if isinstance(plan, Adaptive) else plan, kept, scope)
+    return filtered(_with_fallbacks(plan, query, scope) if isinstance(plan, Adaptive) else plan, kept, scope)
 
 
-def _with_second_plan(plan: Adaptive, query: Query, scope: Scope) -> Adaptive:
-    """Let a run plan a query again for common values, if it is expected to stay within its budget and runs once."""
-    if plan.is_unlikely or scope.outer or scope.planning.options.expects_common_values:
+def _with_fallbacks(plan: Adaptive, query: Query, scope: Scope) -> Adaptive:
+    """Let a run plan a query again with other assumptions, if it is expected to stay within its budget and runs once."""
+    if plan.is_unlikely or scope.outer:
         return plan
-
-    def second(values: Sequence[Datum]) -> LatePlan | None:
-        return plan_for_common_values(query, plan.by_rows, plan.in_duckdb.results, scope, _plan_part, values)
-
-    return msgspec.structs.replace(plan, for_common_values=second)
+    return msgspec.structs.replace(plan, fallbacks=lambda: fallbacks_of(query, plan, scope, _plan_part))
 
 
 def _plan_part(query: WholeQuery, options: Options) -> LatePlan:

@@ -13,7 +13,7 @@ from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.evaluate import is_fixed
 from dsdb.sql.ir.properties import is_awaited, is_grouped, needs_guard, origin_of
 from dsdb.sql.ir.relational import Quantified, Select, SubQuery, SubQueryKind, TableInput, own_nodes
-from dsdb.sql.ir.rewriting import column_names, has_node, has_query, relations_in, rewritten
+from dsdb.sql.ir.rewriting import Tree, column_names, has_node, has_query, relations_in, rewritten
 from dsdb.sql.ir.scalars import (
     And,
     Call,
@@ -30,7 +30,7 @@ from dsdb.sql.ir.scalars import (
     with_sorted_values,
 )
 from dsdb.sql.plan.estimates.selectivity import guessed_share
-from dsdb.sql.plan.operators import Append, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Scan, Subplan
+from dsdb.sql.plan.operators import Append, Estimate, Filter, Materialise, NextValues, Operator, PlannedQuery, Project, Scan, Subplan
 from dsdb.sql.plan.tree.scope import ALL_ROWS, DuckdbOnlyError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
 
@@ -39,6 +39,10 @@ with deferrable_imports():
 
 RUN_COST = 3.0
 """Cost of starting an inner plan."""
+MATERIALISED_ROWS_MAX = 10_000
+"""More rows are not held until the end of the statement."""
+MATERIALISED_COST_MAX = 100.0
+"""A costlier plan is not run to its end for readers that may want only its first rows."""
 _LAZY = (Case, Coalesce, And, Or, SubQuery)
 """Nodes that may not evaluate all their parts."""
 
@@ -145,6 +149,20 @@ def filtered(source: Operator, conditions: Sequence[Scalar], scope: Scope) -> Op
     one_time = next((at for at, each in enumerate(bound) if not _is_one_time(each, source, scope)), len(bound))
     estimate = with_scalars(source.estimate, planned, share_of(planned, scope))
     return Filter(columns=source.columns, estimate=estimate, source=source, conditions=planned, one_time=one_time)
+
+
+def materialised(plan: Operator, trees: Sequence[Tree], scope: Scope, *, is_read_whole: bool = False) -> Operator:
+    """Return a part of an inner plan that runs only once, if it names no outer column.  trees: what it computes."""
+    if isinstance(plan, Materialise):
+        return plan
+    estimate = plan.estimate
+    # A reader that stops early would otherwise spare most of the work.
+    is_done_anyway = is_read_whole or estimate.cost <= max(2 * estimate.startup, MATERIALISED_COST_MAX)
+    if not is_done_anyway or estimate.rows > MATERIALISED_ROWS_MAX or not column_names(trees).isdisjoint(scope.outer):
+        return plan
+    if any(map(scope.ctes_in, trees)) or not scope.is_pure(*trees):
+        return plan
+    return Materialise(columns=plan.columns, estimate=plan.estimate, source=plan)
 
 
 def _is_one_time(condition: Scalar, source: Operator, scope: Scope) -> bool:

@@ -86,7 +86,9 @@ class Options(NamedTuple):
     has_early_values: bool = True
     """Whether sub-queries may run before DuckDB's parts."""
     expects_common_values: bool = False
-    """Whether each lookup is taken to meet the most common value of its column, instead of an average one (`skewed_joins`)."""
+    """Whether each lookup is taken to meet the most common value of its column, instead of an average one (`fallbacks`)."""
+    may_stop_early: bool = True
+    """Whether a SELECT that runs once may read its rows in the order of an index, in the hope that its first ones come soon."""
 
 
 class Request(NamedTuple):
@@ -160,6 +162,8 @@ class Planning:
         """The `rows_id_of` each write's table."""
         self.items_planned = 0
         """Counts the plans for items of FROM, of which most are discarded."""
+        self.unordered_cost = 0.0
+        """Of the last SELECT that reads its rows in order and may stop early, the cost of the plan without that order."""
         self.only_numbers = True
         """Whether nextval() is the only effect, and nothing can observe when it is called."""
         self.lazy_recursions: set[str] = set()

@@ -1,49 +1,18 @@
-"""Plans for joins on skewed columns, whose lookups may find far more rows than their mean.
+"""Counts the pairs of rows that DuckDB makes where both sides of a join have a very common value.
 
-    SELECT … FROM tenants t, LATERAL (SELECT … FROM events WHERE tenant = t.id ORDER BY id DESC LIMIT 1) e
+It makes all of them even for a small LIMIT, so they raise the budget of the row executor.
 
-        for an average tenant     read its events by their index, and sort them
-        for the largest tenant    read all events from the last one on, until one is of that tenant
-
-The planner cannot see the values that a join will look up, so the first plan is for average ones.  If it uses up its budget, the plan for
-the most common values gets a short trial before DuckDB scans the tables.
-
-DuckDB suffers from such values too.  If both sides of a join have one, it makes all pairs of their rows, even for a small LIMIT.
-These pairs raise the budget of the row executor.
-
-Invariants:
-- The second plan is made only when a run needs it.
-
-Not here: running both plans (`dsdb.sql.execute.operators.duckdb_operators`).
+Not here: the row executor's plan for such values (`fallbacks`).
 """
 
 import math
 from collections.abc import Sequence
 
 from dsdb.sql.ir.properties import is_grouped
-from dsdb.sql.ir.relational import Derived, Query, Select, TableInput
-from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.relational import Derived, Select, TableInput
 from dsdb.sql.ir.scalars import Comparator, column_of, comparator_of, conjuncts_of
-from dsdb.sql.plan.operators import Adaptive, LatePlan, Operator, Scan, walk_plan
-from dsdb.sql.plan.tree.early_values import PlanPart, as_statement
-from dsdb.sql.plan.tree.scalars import is_correlated
 from dsdb.sql.plan.tree.scans import own_read
 from dsdb.sql.plan.tree.scope import Scope
-from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.storage.datum import Datum
-
-
-def plan_for_common_values(
-    query: Query, first: Operator, results: tuple[ResultColumn, ...], scope: Scope, plan: PlanPart, values: Sequence[Datum]
-) -> LatePlan | None:
-    """Return the second plan for the row executor; None if the first one looks up no skewed column."""
-    taken = [condition for each in walk_plan(first) if isinstance(each, Scan) for condition in each.access.taken]
-    looked_up = column_names([each for each in taken if comparator_of(each) is Comparator.EQ and is_correlated(each)])
-    if not any(map(scope.planning.common_share, looked_up)) or scope.has_volatile(query):
-        return None
-    whole, options = as_statement(query, scope, results, values)
-    second = plan(whole, options._replace(expects_common_values=True))
-    return second._replace(root=second.root.by_rows) if isinstance(second.root, Adaptive) else second
 
 
 def common_pairs(select: Select, scope: Scope) -> float:

@@ -519,3 +519,41 @@ def test_an_in_within_an_or_is_looked_up_for_the_first_rows(database, rows):
 )
 def test_an_in_is_computed_once_if_it_has_no_index_or_may_fail_or_is_negated(database, condition):
     assert "InitPlan" in plan(database, f"SELECT id FROM sites s WHERE owner = 9 OR {condition} ORDER BY id LIMIT 5", "rows", "COSTS")
+
+
+FIRST_VISITS = "(SELECT * FROM visits WHERE site = 7 ORDER BY seconds, id LIMIT 5) v"
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        f"SELECT id, (SELECT count(*) FROM {FIRST_VISITS} WHERE v.id < s.id * 100) FROM sites s",
+        f"SELECT s.id, w.n FROM sites s, LATERAL (SELECT count(*) AS n FROM {FIRST_VISITS} WHERE v.seconds > s.id) w",
+        f"SELECT id, (SELECT max(v.id) FROM sites t JOIN {FIRST_VISITS} ON v.seconds = t.id WHERE t.id < s.id) FROM sites s",
+    ],
+)
+def test_a_part_of_an_inner_plan_without_outer_columns_runs_once(database, query):
+    assert "Materialize" in plan(database, query, "rows")
+    assert 0 < visits_read(database, query, "rows") <= 110
+
+
+def test_a_part_that_runs_once_sees_the_parameters_of_each_statement(database):
+    database.execute("SET executor = rows")
+    query = "SELECT sum((SELECT min(id) FROM (SELECT id FROM visits WHERE site = ? LIMIT 1) v WHERE v.id > s.id - 300)) FROM sites s"
+    assert [database.execute(query, [site]).fetchall() for site in (7, 8, 7)] == [[(2_100,)], [(2_400,)], [(2_100,)]]
+
+
+def test_a_volatile_part_of_an_inner_plan_runs_for_each_row(database):
+    query = "SELECT (SELECT max(x) FROM (SELECT random() AS x FROM visits LIMIT 1) v WHERE x < s.id + 1) FROM sites s"
+    assert len(set(answer(database, query, "rows"))) == 300
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id, (SELECT count(*) FROM visits WHERE site = 7 AND site >= s.id AND site <= s.id) FROM sites s",
+        "SELECT id, (SELECT count(*) FROM visits WHERE site = s.owner AND site = s.id) FROM sites s",
+    ],
+)
+def test_a_lookup_reads_nothing_if_an_outer_column_rules_its_key_out(database, query):
+    assert 0 < visits_read(database, query, "rows") <= 300
