@@ -1,6 +1,6 @@
 """Runs a graph of stages from the gateway: starts each stage when its inputs are complete, and decides then which nodes run it.
 
-    a divided scan          the nodes that get its spans (`shares`)
+    a divided scan          the nodes that get its spans (`shares`), as far as join keys at the gateway leave them
     large repartitions      as many nodes as their rows are worth
     only small inputs       the gateway
 
@@ -34,7 +34,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, Peers, RpcError
 from dsdb.sql.errors import DiskFullError, InternalError, SqlError
-from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind, ScanInput, SortColumn, Stage, StageGraph, Workers
+from dsdb.sql.ports.stage_graph import Exchange, ExchangeKind, KeySample, ScanInput, SortColumn, Stage, StageGraph, Workers
 from dsdb.sql.ports.stages import StageReport, TableScan
 from dsdb.sql.ports.transactions import ExchangeBrokenError
 from dsdb.sql.resources.memory_budget import clear_frames
@@ -46,7 +46,8 @@ from dsdb.txn import StageTransaction
 with deferrable_imports():
     import pyarrow.compute as pc
 
-    from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans
+    from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans, narrowed_scan
+    from dsdb.sql.execute.duckdb_queries.key_transfer import key_bounds
 
 SCANNED_ROWS_MIN = 400_000
 """Rows of a scan that are worth another node.  Beginning a task takes about as long as scanning them."""
@@ -239,7 +240,7 @@ class _Placement:
         placed = await self._runner.placed(scan.scan.spans, self._workers)
         share = max(1 - GATEWAY_ROWS * len(self.weights) / (scan.rows + 1), GATEWAY_SHARE_MIN)
         weights = {**self.weights, self._own: self.weights[self._own] * share}
-        return divide_spans(placed, self._graph.split_keys[scan.leaf], weights, self._tasks_for(scan.rows, SCANNED_ROWS_MIN), self._own)
+        return divide_spans(placed, self._graph.samples[scan.leaf].keys, weights, self._tasks_for(scan.rows, SCANNED_ROWS_MIN), self._own)
 
     def _tasks_for(self, rows: float, rows_min: int) -> int:
         return len(self.weights) if self._graph.is_forced else max(math.floor(rows / rows_min), 1)
@@ -375,6 +376,7 @@ class _GraphRun:
 
     async def _requests(self, stage: Stage) -> dict[NodeId, TaskRequest]:
         """Return the task of each node, in the order of their parts."""
+        stage = msgspec.structs.replace(stage, scans=tuple([self._within_join_keys(scan, stage) for scan in stage.scans]))
         spans = await self._placement.spans(stage)
         nodes = self._placement.nodes(stage, {node for own in spans.values() for node in own}, self._outputs)
         inputs = [self._inputs(exchange, nodes) for exchange in stage.exchanges]
@@ -386,7 +388,25 @@ class _GraphRun:
             requests[node] = TaskRequest(self._query, own, given, overlays, self._ts, self._txn.owner, duckdb_version())
         return requests
 
+    def _within_join_keys(self, scan: ScanInput, stage: Stage) -> ScanInput:
+        """Narrow a divided scan to the join keys that are at the gateway.  Otherwise one node might get all rows that matter."""
+        sample = self._graph.samples[scan.leaf] if scan.is_divided else KeySample()
+        edges = [edge for edge in stage.edges if (edge.target, edge.target_column) == (scan.name, sample.first_column)]
+        for edge, exchange in itertools.product(edges, stage.exchanges):
+            if edge.source == exchange.name and (rows := self._broadcast_from_here(exchange)) is not None:
+                bounds = key_bounds(rows, edge.source_column)
+                scan = scan if bounds is None else narrowed_scan(scan, sample, *bounds)
+        return scan
+
     # ---- Exchanges ----
+
+    def _broadcast_from_here(self, exchange: Exchange) -> pa.Table | None:
+        """Return the rows of a broadcast if they are few, and all at the gateway."""
+        output = self._outputs[exchange.source]
+        is_here = [node for node, _ in output.places] == [self._own]
+        if exchange.kind is not ExchangeKind.ALL or not is_here or output.size_bytes > RETURNED_BYTES_MAX:
+            return None
+        return self._kept.table(FetchRequest(self._query, output.places[0][1], exchange.columns, None))
 
     def _inputs(self, exchange: Exchange, nodes: Sequence[NodeId]) -> list[TaskInput]:
         """Return the rows of an exchange for each of some nodes."""
@@ -397,9 +417,8 @@ class _GraphRun:
         elif exchange.order is not None and len(nodes) > 1:
             parts = _intervals(output.samples, exchange.order, dict(exchange.columns)[exchange.order.name], len(nodes))
         inputs = [self._fetching(exchange, part, node) for part, node in zip(parts, nodes)]
-        is_here = [node for node, _ in output.places] == [self._own]
-        if exchange.kind is ExchangeKind.ALL and is_here and output.size_bytes <= RETURNED_BYTES_MAX and list(nodes) != [self._own]:
-            rows = encode_rows(self._kept.table(FetchRequest(self._query, output.places[0][1], exchange.columns, None)))
+        if list(nodes) != [self._own] and (table := self._broadcast_from_here(exchange)) is not None:
+            rows = encode_rows(table)
             return [each if node == self._own else TaskInput(b"", rows) for each, node in zip(inputs, nodes)]
         return inputs
 

@@ -15,9 +15,11 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+import msgspec
+
 from dsdb.kv.ids import NodeId
-from dsdb.sql.ports.stage_graph import BUCKETS
-from dsdb.storage.keys import Span
+from dsdb.sql.ports.stage_graph import BUCKETS, KeySample, ScanInput
+from dsdb.storage.keys import EVERYTHING, Span
 
 UNEVEN_SHARE = 0.06
 """Loads may differ by this part of a node's share.  Each further piece of a range costs a message, and copies two blocks."""
@@ -36,6 +38,20 @@ class PlacedSpan(NamedTuple):
 
     span: Span
     holders: tuple[NodeId, ...]
+
+
+def narrowed_scan(scan: ScanInput, sample: KeySample, least: int, most: int) -> ScanInput:
+    """Return a scan without the keys that the sample shows to begin with less than one value, or more than another."""
+    keys, spans = sample.keys, scan.scan.spans
+    before, after = bisect_left(sample.first_values, least) - 1, bisect_right(sample.first_values, most)
+    within = Span(keys[before] if before >= 0 else EVERYTHING.start, keys[after] if after < len(keys) else EVERYTHING.end)
+    kept = tuple([part for span in spans if not (part := span.clipped(within)).is_empty])
+    share = (_count_keys(keys, kept) + 1) / (_count_keys(keys, spans) + 1)
+    return msgspec.structs.replace(scan, scan=msgspec.structs.replace(scan.scan, spans=kept), rows=scan.rows * share)
+
+
+def _count_keys(keys: Sequence[bytes], spans: Sequence[Span]) -> int:
+    return sum([bisect_left(keys, span.end) - bisect_left(keys, span.start) for span in spans])
 
 
 def divide_spans(

@@ -128,13 +128,23 @@ class Stage(msgspec.Struct, frozen=True, kw_only=True):
     """The inputs that the query does not read."""
 
 
+class KeySample(NamedTuple):
+    """Ascending keys, between which lie about equal numbers of a table's rows."""
+
+    keys: tuple[bytes, ...] = ()
+    first_column: str | None = None
+    """The name of the key's first column, if the query reads it, its values are integers or dates, and the keys ascend with them."""
+    first_values: tuple[int, ...] = ()
+    """Its value in each of the keys."""
+
+
 class StageGraph(NamedTuple):
     """Stages, each after those that it reads, and the inputs of the gateway's query."""
 
     stages: tuple[Stage, ...]
     results: tuple[Exchange, ...]
-    split_keys: Mapping[str, tuple[bytes, ...]]
-    """By leaf: ascending keys, between which lie about equal numbers of the table's rows."""
+    samples: Mapping[str, KeySample]
+    """By leaf.  The gateway divides scans at these keys."""
     is_forced: bool = False
     """Whether all nodes share even few rows."""
 

@@ -29,6 +29,8 @@ TABLES = f"""
     INSERT INTO events SELECT g, CASE WHEN g % 10 = 0 THEN g ELSE 1 END, g % 5 FROM generate_series(0, {ROWS - 1}) AS g;
     CREATE TABLE notes (id INT PRIMARY KEY, v VECTOR(2));
     INSERT INTO notes SELECT g, ARRAY[g, 1] FROM generate_series(0, 299) AS g;
+    CREATE TABLE flagged (id INT PRIMARY KEY, event INT);
+    INSERT INTO flagged SELECT g, 100000 + 100 * g FROM generate_series(0, 299) AS g;
     ANALYZE
 """
 JOIN = "SELECT count(*), sum(b.day) FROM events a JOIN events b ON a.id + 5 = b.id"
@@ -118,6 +120,13 @@ def held_join(nodes: Nodes, held: NodeProcess) -> Iterator[tuple[Connection, Fut
 
 
 # ---- Who works ----
+
+
+def test_the_nodes_share_the_rows_that_join_keys_leave(nodes: Nodes) -> None:
+    sql = "SELECT count(*), min(e.id), max(e.id) FROM events e JOIN flagged f ON f.event = e.id WHERE f.id < 250"
+    tasks = tasks_of(nodes, sql, [(250, 100_000, 124_900)])
+    read = [sum(task.rows_read for task in own if task.is_scan) for own in tasks]
+    assert all(5_000 < rows < 14_000 for rows in read), read
 
 
 def test_all_nodes_join_group_and_sort(nodes: Nodes) -> None:

@@ -7,9 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans
+from dsdb.flow.shares import NodeSpeeds, PlacedSpan, divide_buckets, divide_spans, narrowed_scan
 from dsdb.kv.ids import NodeId
-from dsdb.sql.ports.stage_graph import BUCKETS
+from dsdb.sql.ports.stage_graph import BUCKETS, KeySample, ScanInput
+from dsdb.sql.ports.stages import TableScan
 from dsdb.storage.keys import Span
 
 NODES = ONE, TWO, THREE, *_ = [NodeId(number) for number in range(1, 7)]
@@ -42,6 +43,26 @@ def test_each_key_goes_to_one_node_that_has_it(data: st.DataObject, bounds: set[
         assert own == sorted(own)
         assert not any(each.is_empty for each in own)
         assert set(keys_in(own)) <= set(keys_in([each.span for each in placed if node in each.holders]))
+
+
+def narrowed(spans: Sequence[Span], sampled: Sequence[int], least: int, most: int) -> ScanInput:
+    """Narrow a scan of keys whose first value is a quarter of their number."""
+    scan = TableScan(spans=tuple(spans), layouts=(), columns=(), names=())
+    whole = ScanInput(name="t", table_name="t", leaf="t", scan=scan, is_divided=True, rows=2_400.0, is_restricted=False)
+    sample = KeySample(tuple([bytes([key]) for key in sampled]), "day", tuple([key // 4 for key in sampled]))
+    return narrowed_scan(whole, sample, least, most)
+
+
+@given(st.sets(st.integers(0, 60)), st.sets(st.integers(0, 60)), st.integers(-1, 16), st.integers(0, 16))
+def test_a_narrowed_scan_keeps_each_key_with_a_wanted_first_value(bounds: set[int], sampled: set[int], least: int, more: int) -> None:
+    spans = [span(*pair) for pair in list(itertools.pairwise(sorted(bounds)))[::2]]
+    kept = keys_in(narrowed(spans, sorted(sampled), least, least + more).scan.spans)
+    assert {key for key in keys_in(spans) if least <= key // 4 <= least + more} <= set(kept) <= set(keys_in(spans))
+
+
+def test_a_narrowed_scan_ends_at_the_next_sampled_keys_and_expects_fewer_rows() -> None:
+    found = narrowed([span(0, 240)], range(0, 240, 10), 12, 15)
+    assert (found.scan.spans, found.rows) == ((span(40, 70),), pytest.approx(300, abs=100))
 
 
 def test_the_replicas_of_one_range_share_it_by_their_weights() -> None:

@@ -123,6 +123,12 @@ def with_key_bounds(scan: TableScan, filters: Sequence[Filter]) -> TableScan:
     return msgspec.structs.replace(scan, bounds=(*scan.bounds, *bounds))
 
 
+def key_bounds(table: pa.Table, column: str) -> tuple[int, int] | None:
+    """Return the least and the greatest key of a column; None if it has no value, or a type that is not filtered."""
+    numbers = KeyFilter(table.column(column)).numbers if _has_keys(table, column) else None
+    return (int(numbers.min()), int(numbers.max())) if numbers is not None and len(numbers) else None
+
+
 def _bound(column_id: int, keys: KeyFilter) -> ColumnBound:
     if len(keys.numbers) > LISTED_KEYS_MAX:
         return ColumnBound(column_id, int(keys.numbers.min()), int(keys.numbers.max()))

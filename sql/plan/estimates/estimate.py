@@ -5,6 +5,7 @@ Not here: the shares of conditions (`selectivity`).
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from typing import Any
 
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -20,10 +21,11 @@ from dsdb.sql.plan.estimates.index_statistics import index_statistics
 from dsdb.sql.plan.estimates.sampled import UnclearError, constant_value
 from dsdb.sql.plan.estimates.selectivity import Selectivity, distinct_left
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf as StatisticsOf
+from dsdb.sql.ports.stage_graph import KeySample
 from dsdb.sql.resources.worker_thread import is_statement_heavy
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.storage.datum import Datum
+from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import field_name
 
 WIDTH_DEFAULT = 8.0
@@ -91,8 +93,17 @@ class LeafEstimate:
             return []
         return [*self._statistics.common_of(rows_of(self._leaf.table).layout.columns[self._names[name]]), (None, known.null_share)]
 
-    def split_keys(self) -> tuple[bytes, ...]:
-        """Return ascending keys, between which lie about equal numbers of the table's rows; none without a sample."""
+    def key_sample(self) -> KeySample:
+        """Return the keys at which a scan may be divided; none without statistics."""
+        rows, keys = rows_of(self._leaf.table), self._split_keys()
+        position, type_ = rows.key_positions[0], rows.key_columns()[0].type
+        name = next((name for name, at in self._names.items() if at == position), None)
+        is_ascending = rows.buckets is None and not rows.key_codec.columns[0].descending and not type_.has_key_bytes
+        decode = rows.key_decoder({position}) if keys and is_ascending and (type_.is_integer or type_.kind is Kind.DATE) else None
+        values: list[Any] = [] if name is None or decode is None else [decode(key)[position] for key in keys]
+        return KeySample(keys) if not values or None in values else KeySample(keys, name, tuple(values))
+
+    def _split_keys(self) -> tuple[bytes, ...]:
         statistics, rows = self._statistics, rows_of(self._leaf.table)
         if statistics is None or (sample := statistics.sample_rows) is None or self._leaf.group is not None:
             return ()

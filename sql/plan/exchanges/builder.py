@@ -28,6 +28,8 @@ from dsdb.storage.datum import Datum
 
 GATEWAY_ROWS = 1_000.0
 """Expected rows of a virtual table, of one that the client has sent, and of a function's result."""
+BOUNDING_KEYS_MAX, BOUNDED_ROWS_TIMES = 10_000, 40
+"""So few keys go through the gateway, if they may narrow a scan that has so many times the least rows of a divided one."""
 
 
 class Thresholds(NamedTuple):
@@ -157,12 +159,21 @@ class StageBuilder:
         """Give each task all rows of a leaf.  A replica is a free broadcast, unless a large scan leaves few rows."""
         if leaf not in self._broadcast_leaves:
             rows, plan = self._leaves[leaf], self.scans[leaf].leaf
-            if leaf in self._replicated and not plan.has_volatile_filter and self.sizes.scan_cost(leaf) <= self._sent_leaf_cost(leaf):
+            may_be_local = leaf in self._replicated and not plan.has_volatile_filter and not self._bounds_large_scan(leaf)
+            if may_be_local and self.sizes.scan_cost(leaf) <= self._sent_leaf_cost(leaf):
                 self.scans[name := f"{leaf}_all"] = PlannedScan(plan, is_divided=False)
                 self._broadcast_leaves[leaf] = rows._replace(item=TableInput(name, rows.columns), distribution=EVERYWHERE)
             else:
                 self._broadcast_leaves[leaf] = self.sent_leaf(leaf)
         return self._broadcast_leaves[leaf]
+
+    def _bounds_large_scan(self, leaf: str) -> bool:
+        """Tell whether the few keys of a leaf restrict the first key column of a large table.  The gateway then needs them."""
+        known = self.sizes.known
+        edges = [edge for own in self.sizes.key_sources.values() for edge in own if edge.source == leaf]
+        large = [edge for edge in edges if known[edge.target].rows_read >= BOUNDED_ROWS_TIMES * self.least.divided_rows]
+        is_small = known[leaf].rows <= BOUNDING_KEYS_MAX
+        return is_small and any(edge.target_column == known[edge.target].key_sample().first_column for edge in large)
 
     def key_sources(self, leaf: str) -> list[KeyEdge]:
         """Return the join keys that restrict the scan of a leaf, without those that cost more than sending all its rows."""

@@ -100,9 +100,9 @@ def plan_graph(request: GraphRequest) -> PlannedGraph | None:
     printer = _Printer(request, builder)
     results = tuple(map(printer.exchange, dict.fromkeys(_input_names(gateway))))
     divided = {scan.leaf for stage in printer.stages.values() for scan in stage.scans if scan.is_divided}
-    split_keys = {leaf: request.known[leaf].split_keys() for leaf in sorted(divided)}
+    samples = {leaf: request.known[leaf].key_sample() for leaf in sorted(divided)}
     return PlannedGraph(
-        StageGraph(tuple(printer.stages.values()), results, split_keys, is_forced=not any(request.least)), gateway, builder.gathered_rows
+        StageGraph(tuple(printer.stages.values()), results, samples, is_forced=not any(request.least)), gateway, builder.gathered_rows
     )
 
 
