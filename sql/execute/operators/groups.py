@@ -10,8 +10,9 @@ from typing import Any, TypeAlias
 
 from dsdb.sql.bind.queries.group_by import GROUPING
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
+from dsdb.sql.execute.operators.row_loops import equality_key
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run
-from dsdb.sql.execute.operators.steps import Operands, SeenRows, Step, equality_key, projecting
+from dsdb.sql.execute.operators.steps import Operands, SeenRows, Step, projecting
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.scalars import (
     AggregateCall,

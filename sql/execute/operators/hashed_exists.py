@@ -15,6 +15,7 @@ import msgspec
 from dsdb.sql.execute.operators.duckdb_operators import REPLANNED, LateRows, tried_rows
 from dsdb.sql.execute.operators.memo import InnerRows
 from dsdb.sql.execute.operators.pipeline import Compiler
+from dsdb.sql.execute.operators.row_loops import equality_key
 from dsdb.sql.execute.operators.run import OverBudgetError, Run
 from dsdb.sql.plan.operators import LatePlan, Replanned, Subplan
 from dsdb.sql.plan.tree.scalars import RUN_COST
@@ -34,7 +35,8 @@ class _Progress(msgspec.Struct):
 
     spent: float = 0.0
     due: float = PLANNING_COST
-    keys: set[Row] | None = None
+    keys: set[object] | None = None
+    key_of: Callable[[Row], object] = tuple
 
 
 class HashedExists:
@@ -57,7 +59,7 @@ class HashedExists:
                 return bool(rows)
             else:
                 progress.spent += budget
-        return given in progress.keys
+        return progress.key_of(given) in progress.keys
 
     async def _read_keys(self, progress: _Progress, run: Run) -> None:
         # Other runs in lockstep make lookups meanwhile.
@@ -70,7 +72,8 @@ class HashedExists:
             return
         run.shared.get(REPLANNED, {})[self._lookup] = Replanned([plan.root])
         if (rows := await tried_rows(rows_of, run, int(BUDGET_RATIO * progress.spent))) is not None:
-            progress.keys = {row for row in rows if None not in row}
+            progress.key_of = equality_key([column.type for column in plan.results])
+            progress.keys = {progress.key_of(row) for row in rows if None not in row}
 
 
 async def _within(budget: int, look_up: InnerRows, given: Row, run: Run) -> Sequence[Row] | None:

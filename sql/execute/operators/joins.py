@@ -24,6 +24,7 @@ from dsdb.sql.execute.operators.row_loops import (
     Match,
     RowStep,
     argument_terms,
+    equality_key,
     is_quick,
     positions_of,
     project_step,
@@ -31,7 +32,7 @@ from dsdb.sql.execute.operators.row_loops import (
 )
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader
-from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
+from dsdb.sql.execute.operators.steps import filtering, projecting
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.scalars import ColumnRef, Constant

@@ -23,13 +23,15 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.sql.execute.operators.long_values import LongValuesTest, Work, counted_rows, evaluate_long, long_values_test
+from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import OPERANDS_MAX, ScalarWriter, is_fixed
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import And, Call, Cast, ColumnRef, Scalar, coalesce_of, column_of, connected, constant
 from dsdb.sql.plan.operators import Arguments, JoinKind, Project
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.table.table_rows import Row, picker
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.default_order import with_default_order
+from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.python_source import Source
 
 NODES_ON_LOOP_MAX = 20_000
@@ -81,6 +83,15 @@ RowStep: TypeAlias = Convert | Keep | Compute | Match
 def positions_of(columns: Sequence[str]) -> dict[str, int]:
     """Return the position of each column in a row."""
     return dict(zip(columns, range(len(columns))))
+
+
+def equality_key(types: Sequence[SqlType], positions: Sequence[int] | None = None) -> Callable[[Row], object]:
+    """Return a function whose results are equal for rows that DISTINCT takes for the same.  positions: of the values, if not all."""
+    keys = [comparison_key(with_default_order(type_, None), only_equality=True) for type_ in types]
+    pick: Callable[[Row], Row] = tuple if positions is None else picker(positions)
+    if not any(keys):
+        return pick
+    return lambda row: tuple([value if key is None or value is None else key(value) for key, value in zip(keys, pick(row))])
 
 
 def project_step(project: Project) -> Compute:

@@ -18,8 +18,9 @@ from dsdb.sql.execute.operators.long_values import may_lengthen
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import is_plain
+from dsdb.sql.execute.operators.row_loops import equality_key
 from dsdb.sql.execute.operators.run import ALL, READ_ROWS, Consumer, Producer, RowsFrom, Run, collect, give
-from dsdb.sql.execute.operators.steps import SeenRows, equality_key
+from dsdb.sql.execute.operators.steps import SeenRows
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey
 from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Materialise, Operator, Project, RecursiveUnion, Scan, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate

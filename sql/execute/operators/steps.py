@@ -22,6 +22,7 @@ from dsdb.sql.execute.operators.row_loops import (
     Compute,
     Convert,
     Keep,
+    equality_key,
     is_quick,
     positions_of,
     project_step,
@@ -30,7 +31,6 @@ from dsdb.sql.execute.operators.row_loops import (
     write_steps,
 )
 from dsdb.sql.execute.operators.run import ALL, Run
-from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.properties import is_effect
 from dsdb.sql.ir.rewriting import column_names, nodes_in
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Scalar, routine_of, type_of
@@ -39,8 +39,6 @@ from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.table.table_rows import Row, picker
-from dsdb.sql.types.default_order import with_default_order
-from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.python_source import Source
 
 CATALOG_ROWS = 16
@@ -219,15 +217,6 @@ class Operands:
         """Return the batch of some such rows without the added values."""
         own = self._source.columns
         return Batch(rows, self.columns, (Convert(itemgetter(slice(len(own))), own),) if len(own) < len(self.columns) else ())
-
-
-def equality_key(types: Sequence[SqlType], positions: Sequence[int] | None = None) -> Callable[[Row], object]:
-    """Return a function whose results are equal for rows that DISTINCT takes for the same.  positions: of the values, if not all."""
-    keys = [comparison_key(with_default_order(type_, None), only_equality=True) for type_ in types]
-    pick: Callable[[Row], Row] = tuple if positions is None else picker(positions)
-    if not any(keys):
-        return pick
-    return lambda row: tuple([value if key is None or value is None else key(value) for key, value in zip(keys, pick(row))])
 
 
 class SeenRows:

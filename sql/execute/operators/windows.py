@@ -19,8 +19,9 @@ from dsdb.sql.errors import FrameOffsetError, NthValueError, NtileError, NullNot
 from dsdb.sql.execute.operators.expressions import compile_awaited, reducer_of
 from dsdb.sql.execute.operators.groups import INLINE_ROWS_MAX, in_runs, run_key, sorter
 from dsdb.sql.execute.operators.pipeline import Compiler
+from dsdb.sql.execute.operators.row_loops import equality_key
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
-from dsdb.sql.execute.operators.steps import Operands, equality_key, projecting
+from dsdb.sql.execute.operators.steps import Operands, projecting
 from dsdb.sql.functions.registry import Fold
 from dsdb.sql.ir.scalars import AggregateCall, FrameEnd, WindowFrame, sorted_values, type_of
 from dsdb.sql.plan.operators import Window

@@ -98,6 +98,8 @@ def duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> fl
     pairs = _pairs(plan, 1.0, scope, bounded) * (JOIN_ERROR if plan.estimate.cost < DUCKDB_COST and not any(bounded) else 1)
     cells, cost = dict[str, float](), DUCKDB_COST + pairs / DUCKDB_PAIRS
     for each in operators:
+        # DuckDB turns a correlated sub-query into a DISTINCT and two joins.
+        cost += DUCKDB_COST * sum([isinstance(part, Subplan) and bool(part.arguments.columns) for part in each.parts])
         if isinstance(each, Scan):
             cost += max(len(each.wanted) - NARROW_COLUMNS, 0) * DUCKDB_COLUMN_COST
             cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_duckdb.cells or _cells_of_lookup(each, scope))

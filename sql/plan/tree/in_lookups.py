@@ -1,4 +1,4 @@
-"""Tests an IN within an OR by a lookup for each row, if a LIMIT wants few rows and the whole sub-query is costly.
+"""Tests an IN within an OR by a lookup for each row, if few rows are read and the whole sub-query is costly.
 
     WHERE a.x = 1 OR a.y IN (SELECT k FROM b) LIMIT 5     ─▶   WHERE a.x = 1 OR EXISTS (SELECT FROM b WHERE b.k = a.y) LIMIT 5
 

@@ -10,7 +10,7 @@ of items [Selinger et al., 1979], and of many sets only the cheapest ones.  If o
 plan that gives those soonest.  If that is costly too, it tries to take the order from other items, whose columns the joins make equal.
 
 Invariants:
-- Each condition is tested once.  A volatile one is tested last, for each joined row.
+- Each condition is tested once, unless others imply it (`implied_joins`).  A volatile one is tested last, for each joined row.
 - An item with volatile calls or effects runs once, unless it refers to the items before it.
 """
 
@@ -53,6 +53,7 @@ from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, DuckdbOnlyError, NoOrderEr
 from dsdb.sql.types.sql_type import BOOL
 
 with deferrable_imports():
+    from dsdb.sql.plan.tree.implied_joins import ImpliedJoins
     from dsdb.sql.plan.tree.sub_queries import as_join
 
 SETS_MAX = 6
@@ -204,6 +205,9 @@ class _JoinSearch:
         self._names = frozenset[str]().union(*own)
         self._conditions = tuple(map(self._condition, conditions))
         self._items = [self._item(node, names, kind, on) for (node, kind, on), names in zip(operands, own)]
+        inner = [item.node for item in self._items if item.kind is JoinKind.INNER]
+        self._implied = ImpliedJoins(inner, _nodes(self._conditions), scope) if len(inner) > 2 else None
+        self._conditions += () if self._implied is None else tuple(map(self._condition, self._implied.added))
         self._has_many_left = [item.kind for item in self._items].count(JoinKind.LEFT) > LEFT_JOINS_SEARCHED_MAX
         self._plans: dict[tuple[object, ...], Operator] = {}
         """Cache of the plans of items."""
@@ -372,6 +376,8 @@ class _JoinSearch:
         item, outer = self._items[at], joined.plan
         names = joined.names | item.names
         due = [condition for condition in joined.conditions if condition.names <= names]
+        if self._implied is not None and self._implied.added and len(due) > 1:
+            due = [each for each, is_redundant in zip(due, self._implied.redundant(_nodes(due), joined.names)) if not is_redundant]
         on, after = (due, []) if item.kind is JoinKind.INNER else (list(item.on), due)
         if outer is None:
             plan = self._plan(at, on, ordered, self._scope)

@@ -126,7 +126,7 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     is_whole = not (request.conditions or request.order or request.columns or awaited)
     if is_whole and source.input_name not in scope.planning.own_reads and _are_own(conditions, source):
         scope.planning.own_reads[source.input_name] = OwnRead(plan, reads.in_duckdb)
-    if awaited and scope.is_trial and request.rows < plan.estimate.rows:
+    if awaited and scope.is_trial:
         return filtered_for_first_rows(plan, awaited, scope, request.rows)
     return filtered(plan, awaited, scope)
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dsdb.sql.ir.properties import is_grouped
 from dsdb.sql.ir.relational import Derived, Select, TableInput
 from dsdb.sql.ir.scalars import Comparator, column_of, comparator_of, conjuncts_of
+from dsdb.sql.plan.tree.implied_joins import equal_sets
 from dsdb.sql.plan.tree.scans import own_read
 from dsdb.sql.plan.tree.scope import Scope
 
@@ -42,9 +43,4 @@ def _equal_columns(blocks: Sequence[Select]) -> list[set[str]]:
     conditions = [each for block in blocks for clause in (block.where, *[join.on for join in block.joins]) for each in conjuncts_of(clause)]
     links = [[*map(column_of, each.operands)] for each in conditions if comparator_of(each) is Comparator.EQ]
     links += [[name, column_of(value)] for block in blocks[1:] for name, value in block.outputs]
-    found: list[set[str]] = []
-    for one, other in links:
-        if one is not None and other is not None:
-            linked = [names for names in found if one in names or other in names]
-            found = [*[names for names in found if names not in linked], {one, other}.union(*linked)]
-    return found
+    return equal_sets([{one, other} for one, other in links if one is not None and other is not None])

@@ -8,7 +8,6 @@ Not here: when a run changes over to this plan (`dsdb.sql.execute.operators.hash
 from collections.abc import Sequence
 from dataclasses import replace
 
-from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.properties import is_grouped
 from dsdb.sql.ir.relational import Output, Query, Select
 from dsdb.sql.ir.rewriting import free_columns
@@ -48,5 +47,5 @@ def plan_uncorrelated(query: Query, arguments: Sequence[str], scope: Scope, valu
 
 
 def _are_hashed_alike(own: Scalar, outer: Scalar) -> bool:
-    """Tell whether equal values of two columns have equal datums, unlike '1 mon' and '30 days'."""
-    return have_one_equality(own.type, outer.type) and not any(comparison_key(each.type, only_equality=True) for each in (own, outer))
+    """Tell whether one function gives equal values of two columns the same key (`row_loops.equality_key`), also 1.0 and 1.00."""
+    return have_one_equality(own.type, outer.type) or (own.type == outer.type and not (own.type.is_array or own.type.is_row))

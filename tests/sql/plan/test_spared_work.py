@@ -346,6 +346,7 @@ def test_an_exists_finds_equal_keys_with_other_spellings(database):
     days = "(SELECT id, id * interval '1 day' AS span FROM visits WHERE id < 3000 OFFSET 0)"
     query = f"SELECT id FROM {days} v WHERE id = 1 OR EXISTS (SELECT FROM {months} m WHERE m.span = v.span) ORDER BY id"
     assert answer(database, query, "rows") == [(1,), (2700,)]
+    assert "Hashed Keys" in plan(database, query, "rows")
 
 
 @pytest.mark.parametrize(
@@ -557,3 +558,28 @@ def test_a_volatile_part_of_an_inner_plan_runs_for_each_row(database):
 )
 def test_a_lookup_reads_nothing_if_an_outer_column_rules_its_key_out(database, query):
     assert 0 < visits_read(database, query, "rows") <= 300
+
+
+def test_an_in_within_an_or_is_looked_up_for_few_outer_rows(database):
+    query = "SELECT id FROM sites WHERE id = 7 AND (name = 'x' OR id IN (SELECT site FROM visits WHERE seconds <> 5))"
+    assert 0 < visits_read(database, query, "rows") < 40
+
+
+@pytest.mark.parametrize(
+    "rest", ["JOIN sites b ON b.id = v.site WHERE b.owner = 2 AND", "WHERE v.site IN (SELECT id FROM sites WHERE owner = 2) AND"]
+)
+def test_two_small_tables_are_joined_before_the_large_one_that_links_them(database, rest):
+    query = f"SELECT v.id FROM sites a JOIN visits v ON v.site = a.id {rest} a.name IN ('site 1', 'site 2', 'site 3', 'site 4')"
+    assert visits_read(database, query, "rows") == ROWS // 300
+
+
+def test_a_join_that_follows_from_others_is_not_counted_twice(database):
+    tables = "SELECT v.id FROM sites a, visits v, sites b WHERE v.site = a.id AND b.id = v.site AND b.name > '' AND a.name > ''"
+    assert ROWS / 2 < estimate(database, tables) < ROWS * 2
+
+
+def test_equal_columns_that_are_not_unique_keep_all_their_conditions(database):
+    joins = "a.owner = s.id AND s.id = b.owner AND b.owner = c.owner AND a.id = b.id + 3 AND c.id < 5 AND a.id < 9"
+    query = f"SELECT a.id, b.id, c.id FROM sites a, sites b, sites c, sites s WHERE {joins}"
+    expected = [(a, a - 3, c) for a in range(3, 9) for c in range(5) if c % 3 == a % 3]
+    assert sorted(answer(database, query, "rows")) == expected
