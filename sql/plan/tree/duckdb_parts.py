@@ -206,7 +206,8 @@ def adaptive(query: Query, by_rows: Operator, in_duckdb: Callable[[], DuckdbQuer
         budget = int(round(budget * FILTERED_JOIN_SHARE, -2))
     probes: tuple[int, ...] = ()
     if duckdb_runs and not scope.planning.options.is_rewritten:
-        probes = DUCKDB_COST if _may_end_early(by_rows, scope) else 0, min(SECOND_PROBE_COST, budget)
+        second = 0 if _begins_with_large_scan(by_rows) else min(SECOND_PROBE_COST, budget)
+        probes = DUCKDB_COST if _may_end_early(by_rows, scope) else 0, second
     return Adaptive(
         columns=by_rows.columns,
         estimate=by_rows.estimate,
@@ -238,6 +239,19 @@ def _gets_join_keys(scan: Scan, scope: Scope) -> bool:
     return statistics is not None and statistics.rows >= FILTERED_ROWS_MIN and any(map(is_correlated, scan.access.taken))
 
 
+def _begins_with_large_scan(plan: Operator) -> bool:
+    """Tell whether a plan certainly reads all of a table that exceeds any probe."""
+    while isinstance(plan, Unary):
+        plan = _first_input(plan)
+    if not isinstance(plan, Scan) or plan.first_rows or plan.is_ordered or plan.index or plan.search or plan.access.is_narrowed:
+        return False
+    return plan.estimate.cost > SECOND_PROBE_COST
+
+
+def _first_input(plan: Unary) -> Operator:
+    return plan.inner if isinstance(plan, HashJoin) and not plan.builds_late else plan.source
+
+
 def _may_end_early(plan: Operator, scope: Scope) -> bool:
     """Tell whether a run may well not reach the costly part of a plan, which DuckDB would compute anyway."""
     return plan.estimate.cost - _cost_of_optional_queries(plan) <= DUCKDB_COST or _may_begin_empty(plan, scope)
@@ -255,7 +269,7 @@ def _may_begin_empty(plan: Operator, scope: Scope) -> bool:
     while plan.estimate.cost > DUCKDB_COST or not _may_give_no_rows(plan, scope):
         if not isinstance(plan, Unary):
             return False
-        plan = plan.inner if isinstance(plan, HashJoin) and not plan.builds_late else plan.source
+        plan = _first_input(plan)
     is_joined = False
     while isinstance(plan, Unary) and not isinstance(plan, Aggregate | Filter):
         is_joined = is_joined or (isinstance(plan, HashJoin | NestedLoop) and plan.kind is JoinKind.INNER)

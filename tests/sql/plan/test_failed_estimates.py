@@ -67,3 +67,10 @@ def test_the_second_run_finds_out_that_the_rows_are_few(database):
         assert answer(database, query, "auto") == [(None,)]
         scanned.append(scanned_rows(database))
     assert [after - before for before, after in pairwise(scanned)] == [ROWS, 0, 0, 0]
+
+
+def test_a_query_that_needs_all_rows_of_a_large_table_gets_no_probe(database):
+    before = scanned_rows(database)
+    for _ in range(3):
+        assert answer(database, "SELECT site, count(note) FROM visits GROUP BY site ORDER BY 1 LIMIT 1", "auto") == [(0, ROWS // 3)]
+    assert scanned_rows(database) - before == 3 * ROWS
