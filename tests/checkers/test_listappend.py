@@ -7,7 +7,7 @@ from random import Random
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.checkers import listappend
@@ -378,7 +378,8 @@ def disturbed(history: History, chance: Random) -> History:
         ops = list(old.ops)
         position = chance.randrange(len(ops))
         op = ops[position]
-        if chance.random() < 0.4:
+        # No order judges the reads of a refused transaction, but the checker does.
+        if chance.random() < 0.4 or old.outcome is Outcome.FAIL:
             invoked = chance.randint(0, len(txns) * MOMENT)
             moved = {"invoked": invoked, "completed": invoked + chance.randint(0, 3 * MOMENT), "process": 100 + old.number}
             txns[place] = msgspec.structs.replace(old, **moved)
@@ -395,6 +396,8 @@ def test_cycles_agree_with_every_order(process: bool, realtime: bool) -> None:
 
     @settings(max_examples=100)
     @given(st.integers(0, 2**32))
+    @example(450)
+    @example(14_392)
     def run(seed: int) -> None:
         chance = Random(seed)
         mix = Mix(chance.randint(2, 6), chance.randint(2, 4), 0.1, 0.2)

@@ -6,7 +6,7 @@ from random import Random
 
 import msgspec
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.checkers import phantom, predicate, sets
@@ -248,7 +248,8 @@ def disturbed(history: History, chance: Random) -> History:
         old = txns[place]
         ops = list(old.ops)
         position = chance.randrange(len(ops)) if ops else 0
-        if not ops or chance.random() < 0.5:
+        # No order judges the reads of a refused transaction, but the checker does.
+        if not ops or chance.random() < 0.5 or old.outcome is Outcome.FAIL:
             invoked = chance.randint(0, len(txns) * MOMENT)
             moved = {"invoked": invoked, "completed": invoked + chance.randint(0, 3 * MOMENT), "process": 100 + old.number}
             txns[place] = msgspec.structs.replace(old, **moved)
@@ -269,6 +270,8 @@ def test_cycles_of_rows_agree_with_every_order(realtime: bool) -> None:
 
     @settings(max_examples=100)
     @given(st.integers(0, 2**32))
+    @example(102)
+    @example(161)
     def run(seed: int) -> None:
         chance = Random(seed)
         history = disturbed(random_rows(seed, Mix(chance.randint(2, 7), chance.randint(2, 4), 0.1, 0.2)), chance)
