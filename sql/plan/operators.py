@@ -352,7 +352,7 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     duckdb_runs: int
     """How many first runs go to DuckDB at once, because the rows are expected to cost more than the budget."""
     probes: tuple[int, ...] = ()
-    """The budget of a short trial in each of the very first runs, which do not count among these; 0 for none."""
+    """The budgets of short trials in the first and the second run; 0 for no trial.  `duckdb_runs` counts the runs after these."""
     fallbacks: Callable[[], Sequence[Fallback]] = tuple
     """Returns further plans for the row executor, which a run tries in their order if the first uses up its budget."""
 

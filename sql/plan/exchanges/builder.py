@@ -29,7 +29,7 @@ from dsdb.storage.datum import Datum
 GATEWAY_ROWS = 1_000.0
 """Expected rows of a virtual table, of one that the client has sent, and of a function's result."""
 BOUNDING_KEYS_MAX, BOUNDED_ROWS_TIMES = 10_000, 40
-"""So few keys go through the gateway, if they may narrow a scan that has so many times the least rows of a divided one."""
+"""The gateway narrows a scan by at most so many join keys, and only if the scan has so many times `Thresholds.divided_rows`."""
 
 
 class Thresholds(NamedTuple):

@@ -71,7 +71,7 @@ CORRELATED_ROWS_MAX = 100
 FIRST_RUNS_MAX = 16
 """The more the rows are expected to exceed their budget, the later they are tried, but after so many runs at the latest."""
 SECOND_PROBE_COST = 10_000
-"""Before these, a query that runs a second time gets one trial of up to this cost, because its estimate may be far too high."""
+"""The second run of a query tries the row executor up to this cost, because the estimate may be far too high."""
 PERHAPS_NO_ROWS = 5
 """A part that is expected to give at most so many rows, or so many of a table's sample, often gives none."""
 UNKNOWN = Estimate(1_000.0, 5.0 * DUCKDB_COST, 5.0 * DUCKDB_COST)

@@ -163,7 +163,7 @@ class Planning:
         self.items_planned = 0
         """Counts the plans for items of FROM, of which most are discarded."""
         self.unordered_cost = 0.0
-        """Of the last SELECT that reads its rows in order and may stop early, the cost of the plan without that order."""
+        """What the last SELECT that may stop early would cost if it read all its rows instead (`fallbacks`)."""
         self.only_numbers = True
         """Whether nextval() is the only effect, and nothing can observe when it is called."""
         self.lazy_recursions: set[str] = set()

@@ -57,4 +57,4 @@ def test_a_part_that_fails_does_so_only_for_a_row_that_needs_it(database, failin
 
 
 def test_a_volatile_call_is_made_for_each_row(database):
-    assert answer(database, "SELECT count(DISTINCT n * 0 + random() * 2) FROM notes", "engine") == [(100,)]
+    assert answer(database, "SELECT count(DISTINCT uuidv7(interval '1 day')::text || n * 0) FROM notes", "engine") == [(100,)]
