@@ -33,4 +33,7 @@ ACCEPTED = (
     Accepted("only for a statement that needs lost state", "^reconnected", "", "^error: 08003 .* -> none"),
     Accepted("time zones in POSIX's form", "", "", "^error: 22023 .time zone .* not recognized.* -> (none|22007|22008)"),
     Accepted("over no rows no longer evaluate their left side", "", r"\b(IN|ANY|ALL) ?\(+SELECT", "^error: 22.* -> none"),
+    Accepted(
+        "only for a text that is matched against it", "", r"regexp_(like|replace)\(CAST\(NULL|NULL AS \w+\) !?~", "^error: 2201B .* -> none"
+    ),
 )
