@@ -3,6 +3,10 @@
 import pytest
 
 import dsdb
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.duckdb.constant_folding import with_constants_folded
+from dsdb.sql.ir.scalars import column, constant
+from dsdb.sql.types.sql_type import TEXT
 from tests.sql.plan.query_outcomes import answer, plan
 
 SCHEMA = """
@@ -58,3 +62,11 @@ def test_a_part_that_fails_does_so_only_for_a_row_that_needs_it(database, failin
 
 def test_a_volatile_call_is_made_for_each_row(database):
     assert answer(database, "SELECT count(DISTINCT uuidv7(interval '1 day')::text || n * 0) FROM notes", "engine") == [(100,)]
+
+
+def test_a_volatile_call_of_constants_is_not_folded():
+    def joined_to_column(name):
+        return make_call("||", [column("body", TEXT, nullable=False), make_call(name, [constant("md5", TEXT)], None)], None)
+
+    assert with_constants_folded(joined_to_column("reverse")).operands[1].value == "5dm"
+    assert with_constants_folded(salted := joined_to_column("gen_salt")) is salted
