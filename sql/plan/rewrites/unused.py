@@ -352,15 +352,17 @@ def _unique_keys(item: Item, context: Context) -> list[set[str | None]]:
             for index in (*primary, *(indexes if context.uses_indexes else ()))
             if index.is_valid
         ]
-    return _keys_of_query(item.query) if isinstance(item, Derived) and isinstance(item.query, Select) else []
+    return _keys_of_query(item.query, context) if isinstance(item, Derived) and isinstance(item.query, Select) else []
 
 
-def _keys_of_query(select: Select) -> list[set[str | None]]:
-    """Return the outputs that GROUP BY and DISTINCT make unique.  None stands for a key that is no output."""
+def _keys_of_query(select: Select, context: Context) -> list[set[str | None]]:
+    """Return the outputs that are unique by GROUP BY or DISTINCT, or in the only item of FROM.  None stands for a key that is no output."""
     outputs = {column_of(value): name for name, value in select.outputs} | {name: name for name in select.columns}
     keys: list[set[str | None]] = [{*select.columns}] if select.is_distinct and not select.distinct_on else []
     for parts in filter(None, (select.group, select.distinct_on)):
         keys.append({outputs.get(key.name) if isinstance(key, ColumnRef) else None for key in parts})
+    if select.first is not None and not select.joins and not is_grouped(select):
+        keys += [{name and outputs.get(name) for name in key} for key in _unique_keys(select.first, context)]
     return keys
 
 

@@ -239,6 +239,10 @@ TRAPS = [
     "SELECT u.id FROM users u LEFT JOIN (SELECT DISTINCT author, stars % 2 AS odd, id FROM posts) p ON p.author = u.id",
     "SELECT u.id FROM users u LEFT JOIN (SELECT DISTINCT ON (tenant, stars) tenant FROM posts) p ON p.tenant = u.id",
     "SELECT u.id FROM users u LEFT JOIN (SELECT DISTINCT ON (author) * FROM posts ORDER BY author, id) p ON p.tenant = u.id",
+    "SELECT u.id FROM users u LEFT JOIN (SELECT id / 2 AS id FROM posts ORDER BY posts.id LIMIT 9) p ON p.id = u.id",
+    "SELECT u.id FROM users u LEFT JOIN (SELECT id, generate_series(1, 2) FROM posts ORDER BY id LIMIT 9) p ON p.id = u.id",
+    "SELECT u.id FROM users u LEFT JOIN (SELECT id FROM posts GROUP BY GROUPING SETS ((id), (id))) p ON p.id = u.id",
+    "SELECT u.id FROM users u LEFT JOIN (SELECT p.id FROM posts p JOIN tasks ON size = p.id ORDER BY 1 LIMIT 9) p ON p.id = u.id",
     "SELECT p.id FROM posts p LEFT JOIN users u ON u.id = p.author "
     "WHERE EXISTS (SELECT FROM tasks WHERE owner = u.id GROUP BY ROLLUP (state) HAVING count(*) >= 0)",
     "SELECT id FROM users WHERE id NOT IN (SELECT id FROM posts WHERE id < 1 AND id > 1)",
@@ -515,6 +519,12 @@ def test_a_rule_changes_the_plan(name, executor, query, part, monkeypatch):
         ("remove_empty_joins", "SELECT name FROM users JOIN (SELECT * FROM totals WHERE author = 1) t ON n = id WHERE author = 2"),
         ("remove_unused_joins", "SELECT stars FROM posts p LEFT JOIN (SELECT DISTINCT tenant FROM users) u USING (tenant)"),
         ("remove_unused_joins", "SELECT stars FROM posts p LEFT JOIN (SELECT DISTINCT ON (tenant) * FROM users) u USING (tenant)"),
+        (
+            "remove_unused_joins",
+            "WITH w AS (SELECT DISTINCT ON (tenant) * FROM users) "
+            "SELECT stars FROM posts p LEFT JOIN LATERAL (SELECT * FROM w WHERE w.tenant = p.tenant) u ON true",
+        ),
+        ("remove_unused_joins", "SELECT stars FROM posts p LEFT JOIN (SELECT * FROM users ORDER BY name LIMIT 5) u ON u.id = p.author"),
         ("remove_empty_joins", "SELECT name FROM users WHERE id IN (SELECT author FROM posts WHERE id < 1 AND id > 1)"),
         ("remove_empty_joins", "SELECT name FROM users u WHERE EXISTS (SELECT FROM posts WHERE author = u.id AND id < 1 AND id > 1)"),
         ("remove_empty_joins", "SELECT id FROM posts UNION ALL SELECT id FROM users WHERE id < 1 AND id > 1"),
