@@ -443,7 +443,7 @@ def _filter_clause(node: AggregateCall) -> str:
 
 
 def _partition_key(node: Scalar) -> str:
-    return render(node) if node.type.has_plain_equality and not node.type.is_array else _sort_key(node, render(node))
+    return (duckdb_sort_key if node.type.is_array else duckdb_equality_key)(render(node), node.type)
 
 
 def _over_clause(over: Over) -> str:

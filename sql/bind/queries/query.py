@@ -25,7 +25,7 @@ from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, require_eq
 from dsdb.sql.bind.scalars.collations import CollationMismatchError, check_determinate, collation_of_type, common_collation
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
-from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
+from dsdb.sql.bind.scalars.overloads import canonical_value, equality_key, make_call
 from dsdb.sql.bind.scalars.pattern_order import in_using_order
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.stored.printer import lock_words
@@ -59,6 +59,7 @@ from dsdb.sql.ir.scalars import (
     Over,
     Scalar,
     as_aggregate,
+    cast_of,
     column,
     conjunction,
     constant,
@@ -268,13 +269,23 @@ def _refuse_locks(node: exp.SetOperation) -> None:
         raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with UNION/INTERSECT/EXCEPT", position=position_of(node))
 
 
+def _position_of_output(query: exp.Expr, at: int) -> int | None:
+    """Return the position of an output, or that of its query if the text does not list each output."""
+    is_listed = isinstance(query, exp.Select) and not query.is_star and at < len(query.expressions)
+    return position_of(query.expressions[at] if is_listed else query)
+
+
 def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right: BoundQuery) -> BoundQuery:
     word = node.key.upper()
     if len(left.columns) != len(right.columns):
         raise SqlSyntaxError(f"each {word} query must have the same number of columns", position=position_of(node.expression))
     types = []
     for at, (ours, theirs) in enumerate(zip(left.columns, right.columns)):
-        common = common_type([ours.type, theirs.type], word)
+        try:
+            common = common_type([ours.type, theirs.type], word)
+        except DatatypeMismatchError as error:
+            error.position = _position_of_output(node.expression, at)
+            raise
         if common.item_collation is not None:
             common = common.with_collation(common_collation([_output(left, at), _output(right, at)]))
         if node.args.get("distinct") or not isinstance(node, exp.Union):
@@ -479,8 +490,13 @@ def _set_operation_by_keys(state: QueryState, node: exp.SetOperation, left: Boun
     """
     ours, (*values, side) = _selected(state, [*left.values(), constant(0, INT)], left.tree)
     theirs, _ = _selected(state, [*right.values(), constant(1, INT)], right.tree)
-    both = Compound(SetOperator.UNION, ours, theirs, is_distinct=False)
-    windows = [_over(make_call("row_number", [], None), [*values, side]), _over(make_call("sum", [side], None), values)]
+    both: Query = Compound(SetOperator.UNION, ours, theirs, is_distinct=False)
+    keys = values
+    if any(value.type.has_key_bytes for value in values):
+        # Python computes such keys, and DuckDB would ask for them twice in each window.
+        both, (*given, side) = _selected(state, [*values, *map(_plain_key, values), side], both)
+        values, keys = given[: len(values)], given[len(values) :]
+    windows = [_over(make_call("row_number", [], None), [*keys, side]), _over(make_call("sum", [side], None), keys)]
     numbered, (*values, side, place, others) = _selected(state, [*values, side, *windows], both)
     is_kept = Comparator.LE if isinstance(node, exp.Intersect) else Comparator.GT
     conditions = [compare(Comparator.EQ, side, constant(0, INT)), compare(is_kept, place, others)]
@@ -490,6 +506,13 @@ def _set_operation_by_keys(state: QueryState, node: exp.SetOperation, left: Boun
     pairs = zip(map(_merged_column, left.columns, right.columns), outputs)
     columns = [msgspec.structs.replace(found, duckdb_name=output.name, nullable=True) for found, output in pairs]
     return BoundQuery(tree=replace(tree, where=conjunction(conditions), limit=barrier()), columns=tuple(columns))
+
+
+def _plain_key(value: Scalar) -> Scalar:
+    """Return a text or bytes in place of a value whose type has `key_bytes`, and any other value as it is."""
+    if not value.type.has_key_bytes:
+        return value
+    return cast_of(equality_key(value), TEXT) if value.type.is_json else equality_key(value)
 
 
 def _selected(state: QueryState, values: Sequence[Scalar], source: Query) -> tuple[Select, list[ColumnRef]]:

@@ -52,3 +52,14 @@ def test_an_error_in_a_definition_points_to_its_name() -> None:
         database.close()
 
     trio.run(main)
+
+
+def test_a_set_operation_points_to_the_output_whose_type_does_not_match() -> None:
+    async def main() -> None:
+        database, session = await with_table()
+        with pytest.raises(SqlError) as raised:
+            await database.run(session, text := "SELECT 1, true UNION SELECT 2, 3")
+        assert (raised.value.sqlstate, raised.value.position) == ("42804", text.index("3") + 1)
+        database.close()
+
+    trio.run(main)

@@ -165,6 +165,21 @@ def test_explain_analyze_counts_the_python_functions_that_duckdb_calls(
     assert "Python" not in text(connection, "EXPLAIN ANALYZE SELECT max(upper(name)) FROM t")
 
 
+@pytest.mark.parametrize("operator", ["EXCEPT", "INTERSECT ALL"])
+def test_a_set_operation_computes_the_key_of_each_document_once(connection: Connection, operator: str) -> None:
+    connection.execute("SET executor = engine")
+    documents = "SELECT ('[' || v || '{}]')::jsonb FROM t WHERE id < 3000"
+    query = f"SELECT count(*) FROM ({documents.format('.10')} {operator} {documents.format('.1')}) q"
+    assert connection.execute(query).fetchall() == [(0 if operator == "EXCEPT" else 3000,)]
+    assert "CANONICAL(jsonb) for 3000 rows" in text(connection, f"EXPLAIN ANALYZE {query}")
+
+
+def test_a_window_needs_no_python_to_partition_by_documents(connection: Connection) -> None:
+    connection.execute("SET executor = engine")
+    query = "SELECT max(n) FROM (SELECT row_number() OVER (PARTITION BY jsonb_build_array(v)) AS n FROM t) q"
+    assert "jsonb key" not in text(connection, f"EXPLAIN ANALYZE {query}")
+
+
 def test_explain_analyze_counts_the_rows_of_the_row_executor(connection: Connection) -> None:
     connection.execute("SET executor = rows")
     told = text(connection, "EXPLAIN ANALYZE SELECT kind, count(*) FROM s WHERE k % 2 = 0 GROUP BY kind")
