@@ -30,7 +30,7 @@ from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.duckdb.runtime.spool import Spool, SpoolPart
-from dsdb.sql.errors import OutOfMemoryError, SqlError
+from dsdb.sql.errors import DiskFullError, OutOfMemoryError, SqlError
 from dsdb.sql.ports.stage_graph import BUCKETS, ExchangeKind, ScanInput, Stage
 from dsdb.sql.ports.stages import FragmentCounts, TableScan
 from dsdb.sql.resources.memory_budget import BufferSize, clear_frames, tied
@@ -214,10 +214,10 @@ class _Task:
             return await result.finish()
 
     async def _query_in_memory(self, tables: Mapping[str, pa.Table], result: SpoolPart, schema: pa.Schema) -> None:
-        """Run the query.  If DuckDB lacks memory although it can spill, run it over smaller parts, as if more nodes shared the rows."""
+        """Run the query.  If DuckDB lacks memory, or room for its files, run it over smaller parts, as if more nodes shared the rows."""
         try:
             found = await self._query(tables)
-        except OutOfMemoryError:
+        except OutOfMemoryError, DiskFullError:
             if not self.is_divisible:
                 raise
             async with aclosing(self._smaller_parts(tables)) as parts:

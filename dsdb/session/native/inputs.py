@@ -58,7 +58,7 @@ class InputReader:
         self._arrived = trio.Event()
         # Bytes that were read but not yet returned to the client as credit.  The client starts with less credit than the window.
         self._taken_bytes = limits.input_window_bytes - INPUT_BYTES
-        self._spool = Spool(ACCOUNT.get().budget.directory or Path(tempfile.gettempdir()), limits.given_bytes_max, None)
+        self._spool = Spool(ACCOUNT.get().budget.directory or Path(tempfile.gettempdir()), limits.given_bytes_max)
         self.columns: Columns = ()
         self.is_begun = False
 

@@ -118,8 +118,10 @@ class DiskHealth:
             self.space = DiskState.UNREPORTED
         else:
             self.space = DiskState.LOW if 2 * free_bytes >= reserve else DiskState.LOWEST
-        if bool(self.space) != was_low:
+        if self.space and not was_low:
             log.warning("the disk has %d MiB to spare, and its reserve is %d MiB", max(free_bytes, 0) >> 20, reserve >> 20)
+        elif was_low and not self.space:
+            log.info("the disk has room again: %d MiB to spare", free_bytes >> 20)
 
     def _spare_and_reserve(self) -> tuple[int, int] | None:
         """Return the free bytes that no accepted write needs, and the size of the reserve; None if they are not known."""

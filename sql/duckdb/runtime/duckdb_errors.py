@@ -14,7 +14,7 @@ import duckdb
 from dsdb.sql import errors
 from dsdb.sql.errors import FrameOffsetError, NtileError
 from dsdb.sql.resources.memory_budget import MORE_MEMORY
-from dsdb.sql.resources.temporary_files import temporary_file_error
+from dsdb.sql.resources.temporary_files import full_disk, temporary_file_error
 from dsdb.sql.types.builtin.numeric import NanError, too_many_digits
 
 
@@ -172,7 +172,7 @@ def sql_error(error: duckdb.Error, sql: str) -> Exception:
         return errors.QueryCanceledError("canceling statement due to user request")
     if isinstance(error, duckdb.OutOfMemoryException):
         if "max_temp_directory_size" in str(error):
-            return errors.OutOfMemoryError("the query needs more memory and spill space than its node allows", hint=MORE_MEMORY)
+            return temporary_file_error("for the rows of a query", full_disk())
         return errors.OutOfMemoryError("the query needs more memory than its node allows", hint=MORE_MEMORY)
     if isinstance(error, duckdb.IOException):
         return temporary_file_error("for the rows of a query", error)

@@ -13,6 +13,7 @@ Invariants:
 - DuckDB's database is opened in a worker thread when a query first needs it, because that takes some 60 ms.
 - An internal error makes DuckDB's database unusable.  It is replaced, and other queries that ran on it are repeated.
 - Memory is limited: DuckDB's own by `memory_bytes_max`, the inputs and the result by `exchange_bytes_max` each.  More goes to files.
+- Files leave room for the store (`temporary_files`).  DuckDB gets their limit before each query.
 
 Not here: the functions of the dialect (`dsdb.sql.functions`), the meaning of DuckDB's errors (`duckdb_errors`).
 """
@@ -50,6 +51,7 @@ with deferrable_imports():
     from dsdb.sql.duckdb.runtime.python_vectors import DuckdbWorkers, duckdb_workers, with_functions, with_results
     from dsdb.sql.duckdb.runtime.scaled_columns import ScaledColumns
     from dsdb.sql.duckdb.runtime.submission import Submission, choose_submit
+    from dsdb.sql.resources.temporary_files import room_bytes
 
 
 INTERRUPT_INTERVAL_SECONDS = 0.005
@@ -81,6 +83,8 @@ SCALED_PART = 10
 """The cache of `scaled_columns` may take so small a part of DuckDB's memory in addition."""
 PARALLEL_ROWS_MIN = 100_000
 """A query with fewer rows takes one worker for its functions in Python."""
+ROOM_CHANGE = 0.02
+"""DuckDB gets a new limit for its files when the room on the disk has changed by this share."""
 STEPS_ROWS_MIN = 30_000
 """A query with fewer rows is not split at its functions in Python (`call_steps`), which would cost more than it saves."""
 _KEPT_IN_ARROW = {
@@ -111,6 +115,7 @@ _SETTINGS: tuple[tuple[str, bool | str], ...] = (
     ("autoload_known_extensions", False),
     ("allow_community_extensions", False),
     ("enable_external_access", False),
+    ("allowed_configs", "[max_temp_directory_size]"),
     ("lock_configuration", True),
 )
 
@@ -118,12 +123,10 @@ _SETTINGS: tuple[tuple[str, bool | str], ...] = (
 class DuckdbLimits(msgspec.Struct, frozen=True, kw_only=True):
     """Limits of DuckDB on a node.
 
-    connections: queries at a time, others wait; threads: of DuckDB, for all queries together; spill_bytes_max: of each kind of
-    files, None while the disk has room.
+    connections: queries at a time, others wait; threads: of DuckDB, for all queries together.
     """
 
     memory_bytes_max: int = 1 << 30
-    spill_bytes_max: int | None = None
     exchange_bytes_max: int = 1 << 30
     connections: int = 4
     threads: int = 2
@@ -191,7 +194,7 @@ class DuckdbRunner:
 
     def spool(self, *, share: int = 1) -> Spool:
         """Return a spool for the inputs or the result of a query.  share: the spool gets one part of so many of the memory."""
-        return Spool(self.spill_directory, self._limits.exchange_bytes_max // share, self._limits.spill_bytes_max)
+        return Spool(self.spill_directory, self._limits.exchange_bytes_max // share)
 
     async def run(
         self, sql: str, inputs: Mapping[str, pa.Table], *, is_bounded: bool = False, functions: Sequence[VectorFunction] | None = None
@@ -247,6 +250,7 @@ class DuckdbRunner:
         connection = database.idle.pop()
 
         def select() -> pa.Table:
+            database.limit_files(connection)
             database.functions.define_macros(connection, sql)
             if calls is None:
                 return database.select(connection, sql, inputs, self.spool())
@@ -364,7 +368,19 @@ class _Database:
         self.splits = Splits()
         self._submit = choose_submit(self._root)
         self._is_closed = False
+        self._spill_directory = Path(spill_directory)
+        self._room_bytes = -1
+        """What the disk had when DuckDB last got the limit of its files."""
         self.idle = [self._root.cursor() for _ in range(limits.connections)]
+
+    def limit_files(self, connection: "duckdb.DuckDBPyConnection") -> None:
+        """Let DuckDB's files grow by the room that the disk has now.  By itself, it looks only when it first spills.  Blocks."""
+        # Other queries may delete or enlarge their files meanwhile.  The next query then tries again.
+        with contextlib.suppress(OSError, duckdb.OutOfMemoryException):
+            if abs((room := room_bytes(self._spill_directory)) - self._room_bytes) > ROOM_CHANGE * room:
+                used = sum([file.stat().st_size for file in self._spill_directory.glob("duckdb_temp_*")])
+                connection.execute(f"SET GLOBAL max_temp_directory_size = '{_size(used + room)}'")
+                self._room_bytes = room
 
     def submission(
         self, connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table]
@@ -397,12 +413,7 @@ class _Database:
 def _open(limits: DuckdbLimits, spill_directory: str) -> "duckdb.DuckDBPyConnection":
     # Without this option, DuckDB would first start a thread for each core of the machine.
     root = duckdb.connect(":memory:", config={"threads": limits.threads})
-    limit_settings = (
-        ("memory_limit", _size(limits.memory_bytes_max)),
-        ("temp_directory", spill_directory),
-        *([] if limits.spill_bytes_max is None else [("max_temp_directory_size", _size(limits.spill_bytes_max))]),
-    )
-    for name, value in (*limit_settings, *_SETTINGS):
+    for name, value in (("memory_limit", _size(limits.memory_bytes_max)), ("temp_directory", spill_directory), *_SETTINGS):
         quoted = "'" + str(value).replace("'", "''") + "'"
         root.execute(f"SET GLOBAL {name} = {quoted}")
     return root

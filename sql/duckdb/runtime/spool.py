@@ -20,8 +20,8 @@ import pyarrow as pa
 import trio
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.errors import DiskFullError, OutOfMemoryError
-from dsdb.sql.resources.memory_budget import MORE_MEMORY, Holding, tied
+from dsdb.sql.errors import DiskFullError
+from dsdb.sql.resources.memory_budget import Holding, tied
 
 with deferrable_imports():
     from dsdb.sql.resources.mapped_files import limit_resident_pages, mapped
@@ -34,15 +34,14 @@ SPARE = 1 / 8
 class Spool:
     """The rows that one query keeps, in one or several tables."""
 
-    def __init__(self, directory: Path, memory_bytes_max: int, file_bytes_max: int | None) -> None:
+    def __init__(self, directory: Path, memory_bytes_max: int) -> None:
         self.directory = directory
         self.memory_bytes = self.file_bytes = 0
         self._memory_bytes_max = memory_bytes_max
         self._holding = Holding()
-        self._file_bytes_max = file_bytes_max
 
     def take(self, size: int, *, in_memory: bool) -> bool:
-        """Count the bytes of a batch.  Return whether it stays in memory.  Raises OutOfMemoryError, DiskFullError."""
+        """Count the bytes of a batch.  Return whether it stays in memory.  Raises DiskFullError."""
         size_in_memory = self.memory_bytes + size
         if in_memory and size_in_memory <= self._memory_bytes_max and self._holding.cover(size_in_memory, SPARE):
             self.memory_bytes += size
@@ -52,10 +51,6 @@ class Spool:
         except OSError as error:
             raise _disk_error(error) from error
         self.file_bytes += size
-        if self._file_bytes_max is not None and self.file_bytes > self._file_bytes_max:
-            raise OutOfMemoryError(
-                "the query gathers more rows at its gateway than fit the memory and the files allowed for them", hint=MORE_MEMORY
-            )
         return False
 
     def note_moved(self, size: int) -> None:
@@ -87,7 +82,7 @@ class SpoolPart:
         """The parts of an exchange add their batches concurrently."""
 
     async def add(self, batch: pa.RecordBatch) -> None:
-        """Add a batch.  A file is written in a worker thread.  Raises OutOfMemoryError, DiskFullError."""
+        """Add a batch.  A file is written in a worker thread.  Raises DiskFullError."""
         if self._spool.take(batch.nbytes, in_memory=self._writer is None and not self._writing.locked()):
             self._batches.append(batch)
         else:

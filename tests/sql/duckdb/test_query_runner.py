@@ -3,11 +3,13 @@
 import contextlib
 import gc
 import re
+import shutil
 import threading
 import time
 import uuid
 import weakref
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import duckdb
 import numpy as np
@@ -22,7 +24,7 @@ from dsdb.sql.duckdb.runtime.duckdb_errors import DuckdbFaultError
 from dsdb.sql.duckdb.runtime.python_functions import MACROS, DuckdbFunctions
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits, DuckdbRunner
 
-SMALL = DuckdbLimits(memory_bytes_max=64 << 20, spill_bytes_max=16 << 20, exchange_bytes_max=4 << 20, connections=2)
+SMALL = DuckdbLimits(memory_bytes_max=64 << 20, exchange_bytes_max=4 << 20, connections=2)
 
 
 @pytest.fixture(scope="module")
@@ -201,10 +203,23 @@ def test_the_first_queries_open_one_database_and_wait_for_its_connections() -> N
         "SELECT repeat('x', 1000) || range FROM range(100000)",
     ],
 )
-def test_a_query_that_exceeds_its_memory_fails(runner: DuckdbRunner, sql: str) -> None:
-    with pytest.raises(errors.OutOfMemoryError):
+def test_a_query_that_exceeds_its_memory_and_the_disk_fails(runner: DuckdbRunner, sql: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=20 << 30, free=0))
+    with pytest.raises(errors.DiskFullError):
         run(runner, sql)
     assert run(runner, "SELECT 1") == [(1,)]
+
+
+@pytest.mark.long
+def test_the_limit_of_duckdbs_files_follows_the_free_space(monkeypatch: pytest.MonkeyPatch) -> None:
+    spilling = "SELECT count(*) FROM (SELECT DISTINCT md5(range::text) FROM range(3000000))"
+    with contextlib.closing(DuckdbRunner(DuckdbLimits(memory_bytes_max=128 << 20, threads=1))) as runner:
+        for _ in range(2):
+            with monkeypatch.context() as patch:
+                patch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=20 << 30, free=65 << 20))
+                with pytest.raises(errors.DiskFullError, match="No space left"):
+                    run(runner, spilling)
+            assert run(runner, spilling) == [(3_000_000,)]
 
 
 def test_inputs_that_exceed_their_limit_are_refused(runner: DuckdbRunner) -> None:

@@ -1,7 +1,9 @@
 """Execution of plans: streaming, memory limits, errors and early ends."""
 
+import shutil
 import time
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 from typing import Any
 
 import pyarrow as pa
@@ -10,7 +12,7 @@ import trio
 
 from dsdb.flow import task
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits
-from dsdb.sql.errors import DivisionByZeroError, OutOfMemoryError
+from dsdb.sql.errors import DiskFullError, DivisionByZeroError
 from dsdb.sql.execute.duckdb_queries.select import GRAPH_TRIES, QueryRun
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.duckdb_plans.select import SelectPlan
@@ -88,11 +90,14 @@ def test_each_column_is_read_once_and_only_if_needed() -> None:
     trio.run(main)
 
 
-def test_a_query_that_gathers_too_much_fails() -> None:
+def test_a_query_that_gathers_more_than_the_disk_holds_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=20 << 30, free=0))
+    monkeypatch.setattr("dsdb.sql.resources.temporary_files.CHECKED_BYTES", 64)
+
     async def main() -> None:
-        limits = DuckdbLimits(memory_bytes_max=64 << 20, spill_bytes_max=64, exchange_bytes_max=64, connections=1)
+        limits = DuckdbLimits(memory_bytes_max=64 << 20, exchange_bytes_max=64, connections=1)
         async with SelectSession(limits) as session:
-            with pytest.raises(OutOfMemoryError, match="gathers"):
+            with pytest.raises(DiskFullError, match="rows of a query"):
                 await session.query("SELECT * FROM users ORDER BY age")
             assert list(session.duckdb.spill_directory.iterdir()) == []
 

@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
@@ -10,7 +11,7 @@ from hypothesis import given as generated
 from hypothesis import strategies as st
 
 from dsdb.sql.duckdb.runtime.spool import Spool
-from dsdb.sql.errors import DiskFullError, OutOfMemoryError
+from dsdb.sql.errors import DiskFullError
 
 SCHEMA = pa.schema([("n", pa.int64()), ("text", pa.string())])
 
@@ -29,7 +30,7 @@ def test_rows_keep_their_order_in_memory_and_in_files(
     directory = tmp_path_factory.mktemp("spool")
 
     async def main() -> None:
-        spool = Spool(directory, memory, 1 << 20)
+        spool = Spool(directory, memory)
         for number, lists in enumerate(parts):
             with spool.part(SCHEMA) as part:
                 for numbers in lists:
@@ -47,19 +48,31 @@ def test_rows_keep_their_order_in_memory_and_in_files(
 
 
 def test_files_leave_room_for_the_store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    spool = Spool(tmp_path, 0, None)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _: (20 << 30, 0, (20 << 30) - spool.file_bytes))
+    spool = Spool(tmp_path, 0)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=20 << 30, free=(20 << 30) - spool.file_bytes))
     spool.take(18 << 30, in_memory=False)
     with pytest.raises(DiskFullError):
         spool.take(3 << 29, in_memory=False)
 
 
-def test_files_have_a_maximum_size_and_are_removed_after_a_failure(tmp_path: Path) -> None:
-    spool = Spool(tmp_path, 0, 100)
-    with spool.part(SCHEMA) as part:
+def test_many_small_files_may_use_the_reserve_but_not_fill_the_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    spools = [Spool(tmp_path, 0) for _ in range(4)]
+    monkeypatch.setattr(
+        shutil, "disk_usage", lambda _: SimpleNamespace(total=20 << 30, free=(200 << 20) - sum(each.file_bytes for each in spools))
+    )
+    for spool in spools[:3]:
+        spool.take(40 << 20, in_memory=False)
+    with pytest.raises(DiskFullError):
+        spools[3].take(40 << 20, in_memory=False)
+
+
+def test_files_are_removed_after_a_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=20 << 30, free=0))
+    monkeypatch.setattr("dsdb.sql.resources.temporary_files.CHECKED_BYTES", 100)
+    with Spool(tmp_path, 0).part(SCHEMA) as part:
         part.add_sync(batch([1, 2]))
         assert len(list(tmp_path.iterdir())) == 1
-        with pytest.raises(OutOfMemoryError):
+        with pytest.raises(DiskFullError):
             part.add_sync(batch(list(range(100))))
     assert list(tmp_path.iterdir()) == []
 
@@ -67,7 +80,7 @@ def test_files_have_a_maximum_size_and_are_removed_after_a_failure(tmp_path: Pat
 def test_opening_a_file_limits_its_resident_pages_after_each_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     looks: list[None] = []
     monkeypatch.setattr("dsdb.sql.duckdb.runtime.spool.limit_resident_pages", lambda: looks.append(None))
-    with Spool(tmp_path, 0, None).part(SCHEMA) as part:
+    with Spool(tmp_path, 0).part(SCHEMA) as part:
         for number in range(5):
             part.add_sync(batch([number]))
         assert len(part.table()) == len(looks) == 5
