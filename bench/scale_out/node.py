@@ -15,6 +15,7 @@ import trio
 
 from bench.scale_out.counts import counting
 from bench.scale_out.orders import ORDER_S, ORDERS
+from dsdb.cli.main import allocator_settings
 from dsdb.cli.main import main as dsdb_main
 from dsdb.cli.processes import NodeProcess
 from dsdb.node.node import Node
@@ -23,8 +24,8 @@ _ANSWER = "answer to the benchmark: "
 
 
 def launcher(module: str = "bench.scale_out.node") -> tuple[str, ...]:
-    """Return the start of a node's command line."""
-    return sys.executable, "-m", module
+    """Return the start of a node's command line.  The module imports Arrow before `dsdb start` could set its allocator up."""
+    return "env", *[f"{name}={value}" for name, value in allocator_settings().items()], sys.executable, "-m", module
 
 
 def url_of(node: NodeProcess) -> str:

@@ -68,7 +68,18 @@ def _unavailable(name: str) -> click.Command:
     return click.Command(name, context_settings=settings, callback=refuse, help=_NOT_ON_WINDOWS)
 
 
-def prepare_process(*, uses_pandas: bool) -> None:
+def allocator_settings() -> dict[str, str]:
+    """Return the environment variables for a node's Arrow, which reads them when it is imported.
+
+    Its allocator would give freed memory back after a second, and the next large query would wait for the kernel to clear it again.
+    A node releases memory itself when it grows or rests (`dsdb.cli.free_memory`).
+    """
+    from dsdb.low_level import Optimisation, is_allowed  # here, because `dsdb --help` does not need it
+
+    return {"MIMALLOC_PURGE_DELAY": "30000"} if is_allowed(Optimisation.MALLOC_TUNING) else {}
+
+
+def prepare_process(*, uses_pandas: bool, is_node: bool) -> None:
     """Set up a process of dsdb before it imports its command.
 
     pyarrow would import pandas at its first conversion: only the demo needs it, and it costs 0.3 s and 35 MiB.
@@ -76,6 +87,8 @@ def prepare_process(*, uses_pandas: bool) -> None:
     warnings.showwarning = _show_warning
     # Products of matrices run in the event loop, which must not wait for other threads to be scheduled.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+    for name, value in allocator_settings().items() if is_node else ():
+        os.environ.setdefault(name, value)
     if not uses_pandas:
         sys.meta_path.insert(0, _NoPandas())
 
@@ -83,7 +96,7 @@ def prepare_process(*, uses_pandas: bool) -> None:
 class _LazyGroup(click.Group):
     def __call__(self, *arguments: Any, **options: Any) -> Any:
         """Run a command in a process of its own."""
-        prepare_process(uses_pandas=sys.argv[1:2] == ["demo"])
+        prepare_process(uses_pandas=sys.argv[1:2] == ["demo"], is_node=sys.argv[1:2] == ["start"])
         return super().__call__(*arguments, **options)
 
     def invoke(self, ctx: click.Context) -> Any:

@@ -5,7 +5,8 @@ A statement touches thousands of small objects all over the heap, and so more pa
 Invariants:
 - Only blocks that are resident almost entirely become huge pages, and the kernel gets no advice for later allocations.  So the memory of
   the process grows by a sixteenth at most, and freed memory still goes back to the system.
-- Passes follow the node's processor time, so an idle node makes hardly any.  A system whose huge pages are switched off gets none.
+- Passes take a small share of the node's processor time, so an idle node makes hardly any, and a large cache moves slowly.
+- A system whose huge pages are switched off gets none.
 
 Only for processes of `dsdb start`.
 """
@@ -30,8 +31,9 @@ RESIDENT_SHARE_MIN = 16 / 17
 LOOK_S = 1.0
 FIRST_WORK_S, WORK_S = 2.0, 30.0
 """Processor time of the node before the first pass, and at least between later ones."""
-SHARE_MAX = 0.01
-"""Of the node's processor time, for later passes.  A new huge page takes about two milliseconds."""
+ADVANCE_S, SHARE_MAX = 0.3, 0.01
+"""All passes together take at most so long, and this share of the node's processor time.  A new huge page takes about two milliseconds,
+and several times as long in some virtual machines."""
 STEP_S, REST_TIMES = 0.001, 9
 """A pass rests after each step, for a multiple of its time.  Other threads cannot map memory while the kernel works."""
 _MADV_COLLAPSE = 25
@@ -44,17 +46,17 @@ async def collapse_while_busy(must_wait: Callable[[], bool] = lambda: False) -> 
     must_wait: whether long work already delays statements.  A step can take 30 ms then.
     """
     is_offered = has_huge_pages() and is_usable(Optimisation.HUGE_PAGES, lambda: _libc().madvise and _libc().mincore)
-    due_s = time.process_time() + FIRST_WORK_S
+    due_s, used_s = time.process_time() + FIRST_WORK_S, 0.0
     while is_offered:
         while time.process_time() < due_s:
             await sleep_to_beat(LOOK_S)
-        steps, used_s = collapse_heap(), 0.0
+        steps = collapse_heap()
         while step_s := await trio.to_thread.run_sync(functools.partial(next, steps, 0.0), abandon_on_cancel=True):
             used_s += step_s
             await trio.sleep(REST_TIMES * step_s)
-            while must_wait():
+            while must_wait() or used_s > ADVANCE_S + SHARE_MAX * time.process_time():
                 await sleep_to_beat(LOOK_S)
-        due_s = time.process_time() + max(WORK_S, used_s / SHARE_MAX)
+        due_s = time.process_time() + WORK_S
 
 
 def has_huge_pages() -> bool:

@@ -1,14 +1,17 @@
 """A node gives freed memory back to the system after it has grown."""
 
+import os
 import platform
 import subprocess
 import sys
+import warnings
 
 import pytest
 import trio
 import trio.testing
 
 from dsdb.cli.free_memory import GROWTH_BYTES, IDLE_GROWTH_BYTES, IDLE_LOOKS, LOOK_S, REPEATS, release_after_growth
+from dsdb.cli.main import prepare_process
 
 HOLES = """
 from dsdb.cli.free_memory import release_free_memory, resident_bytes
@@ -96,3 +99,11 @@ def test_a_starting_node_limits_the_arenas(tmp_path) -> None:
     script = "import os; from dsdb.cli import main, start; start.limit_arenas = lambda cores: os._exit(42); main.main(prog_name='dsdb')"
     options = ["--store", str(tmp_path / "store"), "--listen", "127.0.0.1:0", "--http", "off", "--processes", "1"]
     assert subprocess.run([sys.executable, "-c", script, "start", *options], check=False, timeout=120).returncode == 42
+
+
+@pytest.mark.parametrize(("is_node", "disabled", "delay"), [(True, "", "30000"), (True, "malloc_tuning", None), (False, "", None)])
+def test_only_a_node_lets_arrow_keep_freed_memory(monkeypatch, is_node, disabled, delay):
+    monkeypatch.setattr(os, "environ", {"DSDB_DISABLE": disabled})
+    monkeypatch.setattr(warnings, "showwarning", warnings.showwarning)
+    prepare_process(uses_pandas=True, is_node=is_node)
+    assert os.environ.get("MIMALLOC_PURGE_DELAY") == delay

@@ -7,7 +7,7 @@ import sys
 from dsdb.cli.main import prepare_process
 
 if __name__ == "__main__":
-    prepare_process(uses_pandas=False)
+    prepare_process(uses_pandas=False, is_node=True)
     gc.disable()  # imports make objects that stay
     from dsdb.cli.machine.member import Member
     from dsdb.cli.machine.messages import decode_settings
