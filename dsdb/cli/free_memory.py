@@ -46,6 +46,7 @@ def limit_arenas(cores: int) -> None:
 
 def release_free_memory() -> None:
     """Have Arrow and the C library return their free pages.  Blocks."""
+    pa.allocate_buffer(1)  # Arrow's allocator ignores the request of a thread that has never used it
     pa.default_memory_pool().release_unused()
     if (library := _gnu_library()) is not None:
         library.malloc_trim(ctypes.c_size_t(0))

@@ -39,6 +39,18 @@ before, threads = resident_bytes(), [threading.Thread(target=work) for _ in rang
 release_free_memory()
 print(resident_bytes() - before)
 """
+ARRAYS = """
+import threading
+from dsdb.cli.main import prepare_process
+prepare_process(uses_pandas=False, is_node=True)
+import pyarrow as pa
+from dsdb.cli.free_memory import release_free_memory, resident_bytes
+[pa.repeat(1, 250_000) for _ in range(100)]
+before = resident_bytes()
+(thread := threading.Thread(target=release_free_memory)).start()
+thread.join()
+print(before - resident_bytes())
+"""
 
 
 def test_a_busy_node_releases_once_for_each_growth() -> None:
@@ -107,3 +119,8 @@ def test_only_a_node_lets_arrow_keep_freed_memory(monkeypatch, is_node, disabled
     monkeypatch.setattr(warnings, "showwarning", warnings.showwarning)
     prepare_process(uses_pandas=True, is_node=is_node)
     assert os.environ.get("MIMALLOC_PURGE_DELAY") == delay
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems count freed pages differently")
+def test_a_new_thread_releases_the_memory_that_arrow_has_kept():
+    assert int(subprocess.run([sys.executable, "-c", ARRAYS], capture_output=True, check=True).stdout) > 100 << 20
