@@ -82,9 +82,9 @@ RULES: Sequence[tuple[Rule, int]] = (
     (inline_values, _SUB_QUERIES),
     (join_compared_rows, _SUB_QUERIES),
     (remove_unused_orders, _DERIVED),
-    # Before the merge, which outer joins may prevent.
-    (make_joins_of_views_inner, _DERIVED),
     (merge_sub_queries, _DERIVED),
+    # After the merge, which brings the views of inner blocks, and their conditions.
+    (make_joins_of_views_inner, _DERIVED),
     # After the merge, which brings further conditions.
     (unpack_arrays, _SUB_QUERIES),
     # Before the normal form, which the remaining branch of a CASE then gets too.
@@ -161,7 +161,7 @@ def _applied(rules: Sequence[tuple[Rule, int]], node: Relational, context: Conte
     features = _features(node, context.sources)
     for rule, triggers in rules:
         if features & triggers and (new := rule(node, context)) is not node:
-            if rule is make_joins_inner:
+            if rule in (make_joins_inner, make_joins_of_views_inner):
                 # The sub-query of a join that has become inner can now be merged.
                 return _applied(rules, new, context)
             node, features = new, _features(new, context.sources)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ir.properties import is_grouped
 from dsdb.sql.ir.relational import Query, Select
-from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.ir.rewriting import column_names, find_relations
 from dsdb.sql.ir.scalars import Comparator, Scalar, comparator_of
 from dsdb.sql.plan.operators import (
     Aggregate,
@@ -116,7 +116,8 @@ def duckdb_cost(query: Query, operators: Sequence[Operator], scope: Scope) -> fl
     cost += DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
     limits = list(filter(_stops_source, operators))
     if isinstance(query, Select) and limits:
-        cost += _cost_of_common_pairs(query, operators, cost, scope)
+        inner = [each for each in find_relations(query, Select) if each is not query and each.limit is not None]
+        cost += sum([_cost_of_common_pairs(select, operators, cost, scope) for select in (query, *inner)])
     return cost + _cost_of_spared_work(limits, scope)
 
 

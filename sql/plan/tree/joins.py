@@ -519,8 +519,7 @@ class _JoinSearch:
         else:
             count = ours.rows * theirs.rows
         is_single = ours.is_single and (item.kind.only_filters or (theirs.is_single and item.kind is not JoinKind.FULL))
-        # The estimate of a query of WITH lacks the cost of computing it, which its first reader pays.
-        builds_late = item.may_repeat and (theirs.cost > max(ours.cost, LATE_BUILD_COST_MIN) or bool(self._scope.ctes_in(item.node)))
+        builds_late = self._builds_late(outer, inner, item)
         build = (theirs.cost + theirs.rows) * (LATE_VALUE_SHARE if builds_late and theirs.rows <= 1 else 1.0)
         estimate = with_scalars(Estimate(count, ours.cost + build + max(count, ours.rows), ours.startup + build, is_single), conditions)
         return HashJoin(
@@ -533,6 +532,14 @@ class _JoinSearch:
             kind=item.kind,
             builds_late=builds_late,
         )
+
+    def _builds_late(self, outer: Operator, inner: Operator, item: _Item) -> bool:
+        """Tell whether a hash join should wait for an outer row before it runs its inner plan."""
+        is_costly = inner.estimate.cost > max(outer.estimate.cost, LATE_BUILD_COST_MIN)
+        # Running first spares a left join nothing, except a round trip for a scan.
+        gains_nothing = item.kind is JoinKind.LEFT and not isinstance(inner, Scan)
+        # The estimate of a query of WITH lacks the cost of computing it, which its first reader pays.
+        return item.may_repeat and (is_costly or gains_nothing or bool(self._scope.ctes_in(item.node)))
 
     def _merge_join(self, outer: Operator, at: int, on: _HashConditions, rows: float | None) -> MergeJoin:
         """Join an item in the order of the first key.  Raises NoOrderError."""

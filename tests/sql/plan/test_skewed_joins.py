@@ -1,5 +1,7 @@
 """Joins that meet a very common value: the second plan, and the pairs that DuckDB would make."""
 
+import re
+
 import pytest
 
 import dsdb
@@ -61,6 +63,15 @@ def test_the_rows_go_on_if_duckdb_would_make_all_pairs_of_a_common_value(databas
     shown = plan(database, query)
     assert "Given Up" not in shown
     assert "Engine" not in shown
+
+
+def test_the_pairs_of_a_common_value_also_count_in_a_joined_sub_query(database):
+    joined = "sites s JOIN visits a ON a.site = s.id JOIN visits b ON b.site = s.id"
+    first = f"SELECT s.id FROM {joined} ORDER BY s.id DESC, a.id, b.id LIMIT 3"
+    query = f"EXPLAIN SELECT * FROM visits v JOIN ({first}) f ON f.id = v.site WHERE v.id = 2"
+    database.execute("SET executor = auto")
+    shown = "\n".join(line for (line,) in database.execute(query).fetchall())
+    assert int(re.search(r"beyond a cost of (\d+)", shown)[1]) > (ROWS // 2) ** 2 // 1_000, shown
 
 
 def test_duckdb_takes_over_if_the_rows_would_sort_all_these_pairs_too(database):

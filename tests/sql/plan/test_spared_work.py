@@ -583,3 +583,14 @@ def test_equal_columns_that_are_not_unique_keep_all_their_conditions(database):
     query = f"SELECT a.id, b.id, c.id FROM sites a, sites b, sites c, sites s WHERE {joins}"
     expected = [(a, a - 3, c) for a in range(3, 9) for c in range(5) if c % 3 == a % 3]
     assert sorted(answer(database, query, "rows")) == expected
+
+
+def test_a_full_join_is_reduced_by_a_join_in_a_merged_sub_query(database):
+    joined = f"SELECT s.id, v.code FROM sites s JOIN ({FULL_JOIN}) v ON v.id = s.id WHERE s.name = 'site 7'"
+    assert visits_read(database, f"SELECT code FROM ({joined}) q", "rows") == 1
+
+
+def test_a_left_join_without_outer_rows_does_not_run_its_inner_query(database):
+    first_group = "SELECT site, count(*) AS n FROM visits GROUP BY site ORDER BY site LIMIT 1"
+    query = f"SELECT s.id, n FROM sites s LEFT JOIN ({first_group}) v ON v.site = s.id WHERE s.name || '' = 'none'"
+    assert visits_read(database, query, "rows") == 0
