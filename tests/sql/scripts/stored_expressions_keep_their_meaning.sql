@@ -270,3 +270,14 @@ CHECK (((- ((n)::integer)::bigint) < (- ((i + 1))::bigint))) | CHECK ((- n::inte
 CHECK (((- (- i)) < (- (2)::bigint))) | CHECK ((- (- i)) < (- 2::bigint))
 CHECK (((||/ (n)::double precision) < (|/ '4'::double precision))) | CHECK ((||/ n::double precision) < (|/ '4'::double precision))
 SELECT 7
+
+# The constructor of a range shows the casts of its bounds.
+
+CREATE TABLE bounded (i int, d date, CONSTRAINT a CHECK (NOT isempty(int8range(i, NULL, '[]'))), CONSTRAINT b CHECK (NOT isempty(tsrange(d, '2030-01-01'))), CONSTRAINT c CHECK (NOT isempty(int4range(i, 9)))); SELECT pg_get_constraintdef(oid, true) FROM pg_constraint WHERE conrelid = 'bounded'::regclass ORDER BY conname;
+---
+CREATE TABLE
+pg_get_constraintdef
+CHECK (NOT isempty(int8range(i::bigint, NULL::bigint, '[]'::text)))
+CHECK (NOT isempty(tsrange(d::timestamp without time zone, '2030-01-01 00:00:00'::timestamp without time zone)))
+CHECK (NOT isempty(int4range(i, 9)))
+SELECT 3

@@ -366,11 +366,20 @@ def _of_built_in_call(call: exp.Anonymous, arguments: Sequence[exp.Expr]) -> Non
         _of_operator(exp.Mod, arguments)
     elif call.name in ("lag", "lead"):
         _unify(arguments[::2])
+    elif (bound_type := _bound_type_of_range(call)) is not None:
+        for argument in arguments[:2]:
+            _convert(argument, bound_type)
     elif call.name.endswith("length") and types == (CHAR,):
         return
     elif call.name in BY_NAME and not call.name.startswith(("concat", "format")):
         for argument, wanted in zip(arguments, argument_types(call.name, types)):
             _convert_operand(argument, wanted)
+
+
+def _bound_type_of_range(call: exp.Anonymous) -> SqlType | None:
+    """Return the type of the bounds that the constructor of a range takes; None for another call."""
+    result = _type(call)
+    return result.subtype if call.name == str(result) and not result.definition.is_multirange else None
 
 
 def _of_type_function(call: exp.Anonymous, arguments: Sequence[exp.Expr]) -> None:
