@@ -281,3 +281,13 @@ CHECK (NOT isempty(int8range(i::bigint, NULL::bigint, '[]'::text)))
 CHECK (NOT isempty(tsrange(d::timestamp without time zone, '2030-01-01 00:00:00'::timestamp without time zone)))
 CHECK (NOT isempty(int4range(i, 9)))
 SELECT 3
+
+# Other functions that return ranges take no bounds.
+
+CREATE TABLE merged (r int4range, CONSTRAINT a CHECK (NOT isempty(int4multirange(r))), CONSTRAINT b CHECK (NOT isempty(range_merge(r, r)))); SELECT pg_get_constraintdef(oid, true) FROM pg_constraint WHERE conrelid = 'merged'::regclass ORDER BY conname;
+---
+CREATE TABLE
+pg_get_constraintdef
+CHECK (NOT isempty(int4multirange(r)))
+CHECK (NOT isempty(range_merge(r, r)))
+SELECT 2
