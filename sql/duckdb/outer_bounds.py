@@ -53,15 +53,15 @@ def _link(condition: Scalar, own: Set[str], outer: Set[str]) -> Link | None:
         return None
     left, right = condition.operands
     for column, operator, value in ((left, condition.operator, right), (right, _MIRRORED[condition.operator], left)):
-        if isinstance(column, ColumnRef) and column.name in own and _is_outer_value(value, outer) and _are_plain(column, value):
+        if isinstance(column, ColumnRef) and column.name in own and is_computed_from(value, outer) and _are_plain(column, value):
             return Link(column, operator, value)
     return None
 
 
-def _is_outer_value(value: Scalar, outer: Set[str]) -> bool:
-    """Tell whether DuckDB may compute a value from some columns for each outer row."""
+def is_computed_from(value: Scalar, columns: Set[str]) -> bool:
+    """Tell whether DuckDB may compute a value from some columns, for each row that has them."""
     names = column_names([value])
-    return bool(names) and names <= outer and not (has_query(value) or needs_guard(value) or _is_opaque(value))
+    return bool(names) and names <= columns and not (has_query(value) or needs_guard(value) or _is_opaque(value))
 
 
 def _are_plain(left: Scalar, right: Scalar) -> bool:

@@ -33,12 +33,14 @@ from dsdb.sql.ir.relational import (
     Item,
     Join,
     JoinSide,
+    MatchedRows,
     Modify,
     NearestRows,
     ParameterTable,
     Query,
     Select,
     TableInput,
+    UnmatchedRows,
     ValuesList,
 )
 from dsdb.sql.ir.scalars import Call, Render, Scalar, SortKey, is_constant
@@ -50,6 +52,7 @@ from dsdb.storage.errors import ValueRangeError
 CHUNK = 1_024
 """Number of values of a series that DuckDB generates at a time, for each row of a batch."""
 _MATERIALIZED = {None: "", True: "MATERIALIZED ", False: "NOT MATERIALIZED "}
+_JOIN_WORDS: Mapping[type, str] = {NearestRows: "ASOF", MatchedRows: "SEMI", UnmatchedRows: "ANTI"}
 
 _Steps: TypeAlias = list[list[str]]
 """The outputs that each of some nested SELECTs adds, from the inside out."""
@@ -115,7 +118,7 @@ class QueryPrinter(NamedTuple):
     def _join(self, join: Join) -> str:
         if join.on is None and join.side is JoinSide.INNER:
             return f"CROSS JOIN {self._item(join.item)}"
-        kind = " ".join(filter(None, ["ASOF" * isinstance(join.item, NearestRows), join.side.value, "JOIN"]))
+        kind = " ".join(filter(None, [_JOIN_WORDS.get(type(join.item)), join.side.value, "JOIN"]))
         return f"{kind} {self._item(join.item)} ON {'TRUE' if join.on is None else self.condition(join.on)}"
 
     def _item(self, item: Item) -> str:

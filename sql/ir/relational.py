@@ -414,6 +414,19 @@ class NearestRows(Derived):
     """A query in FROM of which a join takes only the match that is nearest to its bound (`dsdb.sql.duckdb.as_of_joins`)."""
 
 
+class MatchedRows(Derived):
+    """A query in FROM whose join only keeps the rows before it that have a match: a semi-join (`dsdb.sql.duckdb.keyed_exists`)."""
+
+    @property
+    def columns(self) -> tuple[str, ...]:
+        """None, because only its ON sees those of the query."""
+        return ()
+
+
+class UnmatchedRows(MatchedRows):
+    """The same for the rows without a match: an anti-join."""
+
+
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Expansion(Block):
     """Repeats each row of its FROM for the values of its outputs, which call set-returning functions (`queries.expansion`).

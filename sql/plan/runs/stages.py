@@ -19,6 +19,7 @@ from dsdb.sql.duckdb.correlated_inputs import repeated_inputs
 from dsdb.sql.duckdb.dense_keys import with_gaps_in_keys
 from dsdb.sql.duckdb.evaluation_order import in_written_order
 from dsdb.sql.duckdb.formulas.offers import with_late_quotients
+from dsdb.sql.duckdb.keyed_exists import with_keyed_exists
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.outer_bounds import with_compared_bounds
 from dsdb.sql.duckdb.printer import DUCKDB, duckdb_output, duckdb_sql, with_shared_summands
@@ -244,7 +245,7 @@ def query_sql(
     query = with_late_quotients(query, duckdb_sql)
     query = transformed(query, with_compared_bounds)
     query = with_as_of_joins(transformed(query, with_gaps_in_keys) if is_large else query)
-    query = transformed(query, with_shared_summands)
+    query = transformed(query, lambda node: with_keyed_exists(with_shared_summands(node)))
     if isinstance(query, Select) and not query.is_star:
         values = [value if at in encoded else duckdb_text(_typed(value), value.type) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))
