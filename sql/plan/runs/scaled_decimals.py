@@ -1,7 +1,7 @@
 """Rewrites one run of a query so that it computes with the numbers of plain DECIMAL columns, and not with their texts.
 
 The scan gives such a column also as a DECIMAL(p, s), if its values allow that (`dsdb.sql.duckdb.scaled_arrays`).  Sub-queries in FROM pass
-these numbers on, and expressions and ORDER BY take them (`scaled_values`).
+these numbers on, and expressions, ORDER BY and the conditions of correlated sub-queries take them (`scaled_values`).
 
 A local query sees its values first.  A stage is printed before that, so it gets a second query for the forms that the statistics suggest.
 
@@ -11,6 +11,7 @@ Invariants:
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 import pyarrow as pa
@@ -133,7 +134,9 @@ def _taking(select: Select, columns: Mapping[str, Scaled]) -> Select:
         return node if isinstance(node, SubQuery) else None
 
     def taken(value: Scalar) -> Scalar:
-        return rewritten(value, in_aggregates) if id(value) in above else with_scaled_values(value, columns)
+        if id(value) in above:
+            return rewritten(value, in_aggregates)
+        return with_scaled_values(rewritten(value, partial(_correlated, columns=columns)), columns)
 
     if not columns:
         return select
@@ -143,3 +146,19 @@ def _taking(select: Select, columns: Mapping[str, Scaled]) -> Select:
         order = [key.of(each.value) if each and isinstance(each.value, ColumnRef) else key for key, each in zip(select.order, found)]
         select = replace(select, order=tuple(order))
     return with_own_scalars(select, taken)
+
+
+def _correlated(node: Scalar, columns: Mapping[str, Scaled]) -> Scalar | None:
+    """Let the conditions within a sub-query take the numbers of outer columns."""
+
+    def taken(condition: Scalar | None) -> Scalar | None:
+        return condition and with_scaled_values(condition, columns)
+
+    def changed(inner: Relational) -> Relational:
+        if not isinstance(inner, Select):
+            return inner
+        return replace(inner, where=taken(inner.where), joins=tuple([join._replace(on=taken(join.on)) for join in inner.joins]))
+
+    if not isinstance(node, SubQuery):
+        return None
+    return node if column_names([node]).isdisjoint(columns) else node.with_query(transformed(node.query, changed))

@@ -170,6 +170,16 @@ def test_a_list_is_compared_with_the_numbers(test: str, count: int, monkeypatch:
     assert len(found) == 1
 
 
+@pytest.mark.parametrize("test", ["EXISTS", "NOT EXISTS"])
+def test_a_sub_query_compares_the_numbers_of_outer_columns(test: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    query = f"SELECT sum(id) FROM t a WHERE {test} (SELECT FROM t b WHERE b.n = a.n * 10)"
+    expected, found = run(query)[0], list[dict]()
+    monkeypatch.setattr(scaled_scans, "SCALED_ROWS_MIN", 1)
+    monkeypatch.setattr(scaled_scans, "with_scaled_columns", lambda *given: found.append(given[1]) or with_scaled_columns(*given))
+    assert run(query)[0] == expected
+    assert [len(forms) for forms in found] == [2]
+
+
 def test_the_numbers_of_an_array_are_read_once_and_within_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     read, part_of = list[int](), scaled_columns.part_of
     monkeypatch.setattr(scaled_columns, "part_of", lambda texts: read.append(len(texts)) or part_of(texts))
