@@ -10,6 +10,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.implication import rejects_null
 from dsdb.sql.ir.properties import (
     fails_alike,
@@ -68,6 +69,7 @@ from dsdb.sql.ir.scalars import (
     conjunction,
     conjuncts_of,
     connected,
+    constant,
     negated,
     null_test,
 )
@@ -160,6 +162,7 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     """Give a column's value to the columns that a join makes equal to it.  Each table then has its own spans.
 
     FROM a JOIN b ON b.tenant = a.tenant AND … WHERE a.tenant = $1     ─▶   FROM a JOIN b ON b.tenant = $1 AND … WHERE a.tenant = $1
+    FROM a JOIN b ON b.a_id = a.id WHERE a.id = 1 AND b.a_id = 2       ─▶   FROM a JOIN b ON false WHERE …
     """
     if not isinstance(node, Select) or not node.joins or any(join.side.extends_left for join in node.joins):
         return node
@@ -169,9 +172,12 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
     def replaced(conditions: list[Scalar], names: Set[str], learnt: dict[str, Scalar]) -> list[Scalar]:
         for at, condition in enumerate(conditions):
             for known, other in _equated(condition):
-                if not isinstance(other, ColumnRef) or other.name not in names or other.name in values:
+                if not isinstance(other, ColumnRef) or other.name not in names or known.name not in values:
                     continue
-                if known.name in values and have_one_equality(known.type, other.type):
+                if other.name in values:
+                    if _are_different([known, other, values[known.name], values[other.name]], context):
+                        conditions[at] = constant(False, BOOL)
+                elif have_one_equality(known.type, other.type):
                     # The column may wrongly claim NOT NULL above an outer join.
                     conditions[at] = comparison(Comparator.EQ, other, values[known.name]).with_type(BOOL, nullable=True)
                     learnt[other.name] = values[known.name]
@@ -186,6 +192,15 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
             joins.append(Join(item, side, changed(on, partial(replaced, names=names, learnt=learnt))))
         select = replace(select, joins=tuple(joins), where=changed(select.where, partial(replaced, names=own, learnt=values)))
     return select
+
+
+def _are_different(equal: Sequence[Scalar], context: Context) -> bool:
+    """Tell whether the last two of some scalars that must all be equal differ in this run, and assume the same of later runs."""
+    test = comparison(Comparator.EQ, *equal[-2:]).with_type(BOOL, nullable=True)
+    if is_same(*test.operands) or not all(have_one_equality(each.type, equal[0].type) for each in equal) or not context.knows(test):
+        return False
+    are_equal = compile_scalar(test, {})
+    return context.assumptions.observe(lambda parameters: are_equal((), parameters) is False) is True
 
 
 def _certain_conditions(select: Select, context: Context) -> list[Scalar]:

@@ -22,13 +22,14 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.scalars.database_order import before_ordering
-from dsdb.sql.ir.properties import has_volatile, is_group_aggregate, is_grouped, is_same, is_window_call, window_calls
+from dsdb.sql.ir.properties import has_volatile, is_group_aggregate, is_grouped, is_harmless, is_same, is_window_call, window_calls
 from dsdb.sql.ir.relational import Output, Select, TableInput, group_keys, replace
 from dsdb.sql.ir.rewriting import column_names, rewritten_by_level, with_columns, written_order
 from dsdb.sql.ir.scalars import (
     AggregateCall,
     ColumnRef,
     Comparator,
+    Constant,
     Scalar,
     SortKey,
     column,
@@ -73,6 +74,7 @@ def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
     kept = [each for each, pushed in zip(request.conditions, below) if pushed is None]
     rest = Request((*conjuncts_of(select.where), *[each for each in below if each is not None]), rows=request.rows)
     select = replace(select, limit=None) if is_barrier(select.limit) else select
+    select = _without_needless_distinct(select) if select.is_distinct else select
     if request.order and select.order and _has_order(select, request.order):
         request = request._replace(order=())
     if request.order and (select.order or select.counts or select.distinct_on):
@@ -98,6 +100,13 @@ def _has_order(select: Select, order: Order) -> bool:
     """Tell whether a SELECT's ORDER BY begins with an order of its outputs."""
     wanted = with_sorted_values(order, partial(with_columns, values=dict(select.outputs)))
     return all(column_of(each.value) for each in wanted) and sorted_count(wanted, written_order(select)) == len(order)
+
+
+def _without_needless_distinct(select: Select) -> Select:
+    """Remove DISTINCT below LIMIT 1.  The first row is no duplicate, so the planner need not expect to read all the rows that equal it."""
+    is_first_only = isinstance(select.limit, Constant) and select.limit.value == 1 and select.offset is None
+    # A sort for DISTINCT computes the outputs of all rows, and raises their errors.
+    return replace(select, is_distinct=False, distinct_on=()) if is_first_only and all(map(is_harmless, select.results)) else select
 
 
 def _first_of_one_key(select: Select, request: Request) -> Select:

@@ -28,6 +28,7 @@ from dsdb.sql.plan.operators import (
     Operator,
     PartitionScan,
     Project,
+    ProjectSet,
     Scan,
     Sort,
     Subplan,
@@ -223,10 +224,10 @@ def _pairs(operator: Operator, runs: float, scope: Scope, bounded: _Bounded, out
         if isinstance(part, Subplan) and part.is_constant:
             pairs += _pairs(part.plan, 1.0, scope, bounded)
         elif isinstance(part, Subplan):
-            pairs += _pairs(part.plan, _distinct_runs(part.arguments, each_row, scope), scope, bounded, outer or source)
+            pairs += _pairs(part.plan, _distinct_runs(part.arguments, source, each_row, scope), scope, bounded, outer or source)
         elif isinstance(operator, NestedLoop) and part is operator.inner:
             is_sub_query = operator.kind.only_filters or _is_limited(part)
-            inner_runs = _distinct_runs(operator.arguments, each_row, scope) if is_sub_query else each_row
+            inner_runs = _distinct_runs(operator.arguments, source, each_row, scope) if is_sub_query else each_row
             pairs += _pairs(part, inner_runs, scope, bounded, outer or source)
         else:
             pairs += _pairs(part, runs, scope, bounded, outer)
@@ -252,10 +253,24 @@ def _is_one_value(plan: Operator) -> bool:
     return isinstance(_before_outputs(plan), Values) and plan.estimate.is_single
 
 
-def _distinct_runs(arguments: Arguments, runs: float, scope: Scope) -> float:
-    """Return how many of some runs of a sub-query have different arguments.  DuckDB computes it once for equal ones."""
-    counts = [scope.planning.distinct(name) or runs for name in arguments.columns]
+def _distinct_runs(arguments: Arguments, source: Operator | None, runs: float, scope: Scope) -> float:
+    """Return how many of some runs of a sub-query have different arguments.  DuckDB computes it once for equal ones.
+
+    source: gives the arguments.
+    """
+    counts = [scope.planning.distinct(name) or _listed_values(name, source, scope) or runs for name in arguments.columns]
     return min(runs, math.prod(counts)) if counts else runs
+
+
+def _listed_values(name: str, plan: Operator | None, scope: Scope) -> float | None:
+    """Return how many values a column has if a list in a plan gives it the same ones for each outer row, as VALUES and unnest() may."""
+    origin = scope.planning.origin(name)
+    for each in () if plan is None else walk_plan(plan):
+        if isinstance(each, Values) and origin in each.columns:
+            return None if any(is_correlated(value) for row in each.rows for value in row) else each.estimate.rows
+        if isinstance(each, ProjectSet) and origin in each.columns[len(each.source.columns) :]:
+            return None if each.source.columns or any(map(is_correlated, each.calls)) else each.estimate.rows
+    return None
 
 
 def _is_limited(plan: Operator) -> bool:

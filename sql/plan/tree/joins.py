@@ -434,14 +434,15 @@ class _JoinSearch:
     def _with_skipped_rows(self, join: Operator, outer: Operator, item: _Item, on: Sequence[_Condition]) -> Operator:
         """Raise the startup cost of a join that keeps few values of the column that orders its source.
 
-        The rows of such a value lie together, so the join drops many others before its first row.
+        The rows of such a value lie together, so the join drops many others before its first row.  Further keys divide these rows.
         """
         name, estimate = column_of(self._order[0].value), join.estimate
         pairs = [set(map(column_of, each.node.operands)) for each in on if comparator_of(each.node) is Comparator.EQ]
         keys = next((pair for pair in pairs if name in pair), None)
-        if name is None or keys is None or estimate.rows >= outer.estimate.rows or not (values := self._scope.planning.distinct(name)):
+        if name is None or keys is None or estimate.rows >= outer.estimate.rows or not self._scope.planning.distinct(name):
             return join
-        kept_share = estimate.rows / outer.estimate.rows
+        own = [each for each in outer.columns if any(each in pair for pair in pairs)]
+        values, kept_share = math.prod([self._scope.planning.distinct(each) or 1.0 for each in own]), estimate.rows / outer.estimate.rows
         filters = self._scope.planning.sources[item.node.name].filters if isinstance(item.node, TableInput) else ()
         # A condition on the key itself keeps neighbouring values.  Those that other conditions keep are spread evenly.
         stretches = max(values * kept_share, 1.0) if keys.isdisjoint(column_names(filters)) else 1.0
@@ -547,7 +548,9 @@ class _JoinSearch:
         join = self._hash_join(outer, inner, self._items[at], on, rows)
         # The bound does not shorten the inner rows if the source begins with the least key.
         cost = join.estimate.cost + inner.estimate.cost * (1 / OTHER_SHARE - 1)
-        estimate = join.estimate._replace(cost=cost, startup=outer.estimate.startup + inner.estimate.startup)
+        # The first row waits for all inner rows with its first key.
+        first_rows = inner.estimate.rows / OTHER_SHARE / (self._scope.planning.distinct(column_of(on.keys[0][1]) or "") or math.inf)
+        estimate = join.estimate._replace(cost=cost, startup=outer.estimate.startup + inner.estimate.cost_of_first(first_rows))
         fields: dict[str, Any] = msgspec.structs.asdict(join) | {"estimate": estimate}
         return MergeJoin(**fields, arguments=arguments, is_descending=self._order[0].is_descending)
 

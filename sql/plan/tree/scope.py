@@ -269,9 +269,14 @@ class Planning:
             self._selectivities[key] = found
         return self._selectivities[key]
 
-    def _stored_column(self, name: str) -> tuple[BaseSource, int] | None:
+    def origin(self, name: str) -> str:
+        """Return the column that another one only renames; that one itself if it renames none."""
         while name in self._origins:
             name = self._origins[name]
+        return name
+
+    def _stored_column(self, name: str) -> tuple[BaseSource, int] | None:
+        name = self.origin(name)
         source = next((each for each in self.sources.values() if name in each.positions and each.is_stored), None)
         return None if source is None else (source, source.table.columns[source.positions[name]].column_id)
 

@@ -594,3 +594,40 @@ def test_a_left_join_without_outer_rows_does_not_run_its_inner_query(database):
     first_group = "SELECT site, count(*) AS n FROM visits GROUP BY site ORDER BY site LIMIT 1"
     query = f"SELECT s.id, n FROM sites s LEFT JOIN ({first_group}) v ON v.site = s.id WHERE s.name || '' = 'none'"
     assert visits_read(database, query, "rows") == 0
+
+
+@pytest.mark.parametrize("listed", ["unnest(ARRAY[true, false]) l (flag)", "(VALUES (true), (false)) l (flag)"])
+def test_the_budget_counts_a_sub_query_once_for_each_listed_value(database, listed):
+    test = "v.id = 0 OR EXISTS (SELECT FROM visits w WHERE w.is_odd = l.flag OFFSET 1)"
+    query = f"SELECT v.id FROM visits v JOIN {listed} ON l.flag <> (v.site = 0) WHERE {test} ORDER BY v.id LIMIT 1"
+    assert budget(database, query) < 30_000
+
+
+@pytest.mark.parametrize("distinct", ["DISTINCT", "DISTINCT ON (is_odd)"])
+def test_the_first_distinct_row_needs_none_of_its_duplicates(database, distinct):
+    query = f"SELECT {distinct} is_odd FROM visits v JOIN sites s ON s.id = v.site WHERE name <> code ORDER BY is_odd LIMIT 1"
+    assert visits_read(database, query) < 100
+
+
+def test_distinct_stays_if_an_output_may_fail_or_rows_are_skipped(database):
+    assert answer(database, "SELECT DISTINCT owner FROM sites ORDER BY owner LIMIT 1 OFFSET 1", "rows") == [(1,)]
+    assert answer(database, "SELECT DISTINCT owner FROM sites ORDER BY owner FETCH FIRST ROW WITH TIES", "rows") == [(0,)]
+    with pytest.raises(dsdb.DataError, match="division by zero"):
+        answer(database, "SELECT DISTINCT owner, 1 / (id - 200) FROM sites ORDER BY owner LIMIT 1", "rows")
+
+
+def test_a_join_of_columns_with_different_values_reads_nothing(database):
+    first = "(SELECT * FROM visits ORDER BY seconds, id LIMIT 5) v"
+    query = f"SELECT v.id FROM {first} LEFT JOIN sites s ON s.id = v.site WHERE v.site = {{}} AND s.id = {{}}"
+    assert visits_read(database, query.format(100, 200)) == 0
+    for sites, rows in [((100, 200), []), ((100, 100), [(1000,), (4000,)]), ((200, 100), []), ((100, None), [])]:
+        assert sorted(database.execute(query.format("?", "?"), sites).fetchall()) == rows
+
+
+def test_a_join_by_several_keys_gives_the_first_rows_in_their_order(database):
+    database.execute("CREATE TABLE pairs AS SELECT id % 3 AS few, id::numeric AS many, seconds FROM visits")
+    database.execute("CREATE INDEX ON pairs (few, many); ANALYZE pairs")
+    rows = "pairs a JOIN pairs b ON (b.few, b.many) = (a.few, a.many) WHERE b.seconds < 100"
+    shown = plan(database, f"SELECT a.many FROM {rows} ORDER BY a.few, a.many LIMIT 3")
+    assert "Engine" not in shown
+    assert max(map(int, re.findall(r"Rows Read: (\d+)", shown))) < 500, shown
