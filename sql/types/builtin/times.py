@@ -431,11 +431,12 @@ define_types(
 for _name, _local in ((TypeName.TIMESTAMP, "{0}"), (TypeName.TIMESTAMPTZ, "utc_timestamp({0})")):
     _duckdb_time = f"(CASE WHEN isfinite({_local}) THEN CAST({_local} AS TIME) END)"
     define_casts(
-        Cast(TypeName.DATE, _name, CastContext.IMPLICIT, lambda _, __: _midnight),
         Cast(_name, TypeName.DATE, CastContext.ASSIGNMENT, lambda _, __: _day_of, f"CAST({_local} AS DATE)"),
         Cast(_name, TypeName.TIME, CastContext.ASSIGNMENT, lambda _, __: _time_of, _duckdb_time),
     )
 define_casts(
+    Cast(TypeName.DATE, TypeName.TIMESTAMP, CastContext.IMPLICIT, lambda _, __: _midnight),
+    Cast(TypeName.DATE, TypeName.TIMESTAMPTZ, CastContext.IMPLICIT, lambda _, __: _midnight, "utc_moment(CAST({0} AS TIMESTAMP))"),
     Cast(TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, CastContext.IMPLICIT, duckdb="utc_moment({0})"),
     Cast(TypeName.TIMESTAMPTZ, TypeName.TIMESTAMP, CastContext.ASSIGNMENT, duckdb="utc_timestamp({0})"),
     Cast(
