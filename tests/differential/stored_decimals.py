@@ -102,6 +102,7 @@ class StoredGenerator(Generator):
         totals = f"sum({one}), avg({other}), trim_scale(min({one})), trim_scale(max({other})), count({one})"
         side = self._one("", "LEFT", "FULL")
         matches = f"(SELECT id, n AS k FROM t) u WHERE u.k = {other}"
+        window = f"PARTITION BY {self._one(other, 'g')} ORDER BY {one} {self._one('', 'DESC', 'NULLS FIRST')}"
         scored = f"SELECT id, {self.formula([*self.aggregates(' OVER (PARTITION BY g)'), 'i', 'n'], 1)} AS z FROM t"
         return self._one(
             *[f"SELECT {totals} FROM {rows}"] * 2,
@@ -113,6 +114,8 @@ class StoredGenerator(Generator):
             f"SELECT count(*), sum(id) FROM ({scored}) t WHERE z > {self._one(*CONSTANTS)}",
             f"SELECT sum(t.n), avg(u.m), count(*) FILTER (WHERE t.n < u.n) FROM t {side} JOIN t u ON u.id = t.id + 9",
             f"SELECT count(*), sum(id) FROM t WHERE {self._one('', 'NOT ', 'g = 1 OR ')}EXISTS (SELECT FROM {matches})",
+            f"SELECT sum(id * r), sum(s) FROM (SELECT id, rank() OVER w AS r, sum(m) OVER w AS s FROM t WINDOW w AS ({window})) t",
+            f"SELECT g, count(DISTINCT {one}), count(DISTINCT {other}) FILTER (WHERE {test}) FROM {rows} GROUP BY g ORDER BY g",
             f"SELECT sum((SELECT count(*) FROM {matches} AND u.id = t.id + 7)) FROM t",
             f"SELECT sum(n) FROM (SELECT n FROM t WHERE {test} UNION ALL SELECT sum(m) FROM t) t",
             f"SELECT count(DISTINCT {self._one(*_FAILING)}), count(*) FILTER (WHERE ({self._one(*_FAILING)})::text > '1') FROM t",

@@ -6,7 +6,8 @@ the scales of the results are computed beside them, as integers:
     price > 5             ─▶   price_value > 5
     sum(price * 3)        ─▶   sum(price_value * 3), cut to max(price_scale + 0) digits after the point
 
-Comparisons, IN, casts to other numbers, formulas with quotients, sums, averages and extremes take the numbers.  Other uses keep the texts.
+Comparisons, IN, casts to other numbers, formulas with quotients, sums, averages, extremes, count(DISTINCT) and the keys of windows take
+the numbers.  Other uses keep the texts.
 
 Invariants:
 - The results stay the same.  A number has at most _DIGITS_MAX digits, so neither it nor its sum overflows.
@@ -51,6 +52,7 @@ from dsdb.sql.ir.scalars import (
     negated,
     null_test,
     type_of,
+    with_sorted_values,
 )
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INT, NUMERIC, SqlType
 
@@ -91,6 +93,8 @@ def with_scaled_values(value: Scalar, columns: Mapping[str, Scaled]) -> Scalar:
             return node
         if (listed := _of_list(node, columns)) is not None:
             return listed
+        if isinstance(node, AggregateCall) and (keyed := _with_keys(node, columns)) is not node:
+            return with_scaled_values(keyed, columns)
         if not _takes_numbers(node):
             return None
         found = [number_of(each, columns) for each in node.operands]
@@ -117,6 +121,19 @@ def _takes_numbers(node: Scalar) -> bool:
     if isinstance(node, Cast):
         return node.type == DOUBLE or is_fixed_number(node.type)
     return isinstance(node, Comparison) or call_of(node) == QUOTIENT or (call_of(node) in _ARITHMETIC and divides(node))
+
+
+def _with_keys(node: AggregateCall, columns: Mapping[str, Scaled]) -> AggregateCall:
+    """Give numbers to the keys of a window and to count(DISTINCT), which only compare values.  Return the call itself if it has none."""
+
+    def key(value: Scalar) -> Scalar:
+        return value if (number := number_of(value, columns)) is None else number.value
+
+    keyed = node.with_arguments(list(map(key, node.arguments))) if node.name == "count" and node.is_distinct else node
+    # RANGE adds its offsets to the key.
+    if (over := node.over) is not None and not (over.frame and over.frame.unit == "RANGE" and over.frame.offsets):
+        keyed = keyed.with_over(over._replace(partition=tuple(map(key, over.partition)), order=with_sorted_values(over.order, key)))
+    return node if all(new is old for new, old in zip(keyed.operands, node.operands)) else keyed
 
 
 def _of_list(node: Scalar, columns: Mapping[str, Scaled]) -> Scalar | None:

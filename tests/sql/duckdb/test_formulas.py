@@ -143,6 +143,10 @@ def test_a_partition_divides_once_for_all_its_rows(centred: str, python_rows: Co
         "SELECT sum(round(n * 1.19, 2)) FROM t",
         "SELECT max(n::float8) FROM t",
         "SELECT id, n FROM t ORDER BY n DESC, id LIMIT 5",
+        "SELECT id, rank() OVER (PARTITION BY g ORDER BY n DESC) FROM t ORDER BY id",
+        "SELECT id, count(*) OVER (PARTITION BY n ORDER BY id) FROM t ORDER BY id",
+        "SELECT id, sum(n) OVER (ORDER BY n RANGE 0.05 PRECEDING) FROM t ORDER BY id",
+        "SELECT count(DISTINCT n) FROM t",
     ],
 )
 def test_plain_columns_keep_their_scales_as_numbers(query: str, monkeypatch: pytest.MonkeyPatch) -> None:
