@@ -31,14 +31,16 @@ WAITING_SECONDS_MAX = 300
 MEMORY_KIB_MAX = 1 << 20
 """Growth of the resident memory.  A limit on the address space would also count what allocators only reserve."""
 _printed: list[int] = []
+_generated: list[int] = []
 """The length of each text for DuckDB, and of each generated function."""
 
 
 class Run(NamedTuple):
-    """answer: the rows of a query, or its SQLSTATE."""
+    """answer: the rows of a query, or its SQLSTATE.  used_duckdb: false also if the setting asked for it in vain."""
 
     answer: object
     chars: int
+    used_duckdb: bool = False
 
 
 def _watch_memory() -> None:
@@ -53,7 +55,7 @@ def _connection() -> Any:
     threading.Thread(target=_watch_memory, daemon=True).start()
     run, function = DuckdbRunner.run, Source.function
     DuckdbRunner.run = lambda duckdb, sql, *rest, **options: _printed.append(len(sql)) or run(duckdb, sql, *rest, **options)
-    Source.function = lambda source: _printed.append(sum(len(line.strip()) for line in source._lines)) or function(source)
+    Source.function = lambda source: _generated.append(sum(len(line.strip()) for line in source._lines)) or function(source)
     connection = dsdb.connect()
     for statement in SCHEMA:
         connection.execute(statement)
@@ -70,11 +72,12 @@ def _runs(statements: list[str]) -> dict[str, Run]:
         for executor in ("rows", "engine"):
             connection.execute(f"SET LOCAL executor = '{executor}'")
             _printed.clear()
+            _generated.clear()
             try:
                 answer = connection.execute(statements[-1]).fetchall()
             except dsdb.Error as error:
                 answer = error.sqlstate
-            runs[executor] = Run(answer, sum(_printed))
+            runs[executor] = Run(answer, sum(_printed) + sum(_generated), bool(_printed))
             connection.execute("ROLLBACK TO defined")
     except dsdb.Error as error:
         runs = dict.fromkeys(("rows", "engine"), Run(error.sqlstate, 0))
@@ -116,9 +119,11 @@ def _fault(given: Form, way: str) -> str | None:
 
 def _growth_fault(form: Form, way: str) -> str | None:
     half, whole = [_runs(WAYS[way](form, depth)) for depth in (form.depth // 2, form.depth)]
-    for executor, (answer, chars) in whole.items():
-        if chars > GROWTH_MAX * half[executor].chars + SLACK_CHARS:
-            return f"{executor}: the text grows from {half[executor].chars} to {chars} characters"
+    for executor, (answer, chars, used_duckdb) in whole.items():
+        # Functions that are nested too deep to be inlined move the query to the row executor, whose code is longer than SQL.
+        before = half["rows" if half[executor].used_duckdb and not used_duckdb else executor].chars
+        if chars > GROWTH_MAX * before + SLACK_CHARS:
+            return f"{executor}: the text grows from {before} to {chars} characters"
         if isinstance(answer, str) and not answer.startswith("22") and answer != _runs(WAYS[way](form, 1))[executor].answer:
             return f"{executor}: {answer}"
     by_rows, by_duckdb = whole["rows"].answer, whole["engine"].answer

@@ -33,6 +33,7 @@ def checker() -> Iterator[Checker]:
         ("(□ IN (true, false))", "bool", "lateral"),
         pytest.param("(int4s_0 BETWEEN int4s_0 AND □)", "int4[]", "group", marks=pytest.mark.long),
         ("jsonb_path_match_tz(jsonb_0, text_0, □, bool_0)", "jsonb", "output"),
+        pytest.param("overlay(bit_0, bit_0, □, few_0)", "few", "functions", marks=pytest.mark.long),
     ],
 )
 def test_a_form_that_repeats_its_operand_grows_linearly(checker: Checker, sql: str, code: str, way: str) -> None:
