@@ -147,6 +147,7 @@ def test_a_partition_divides_once_for_all_its_rows(centred: str, python_rows: Co
         "SELECT id, count(*) OVER (PARTITION BY n ORDER BY id) FROM t ORDER BY id",
         "SELECT id, sum(n) OVER (ORDER BY n RANGE 0.05 PRECEDING) FROM t ORDER BY id",
         "SELECT count(DISTINCT n) FROM t",
+        "SELECT count(DISTINCT n), sum(DISTINCT n) FROM t WHERE id % 3 = 0",
     ],
 )
 def test_plain_columns_keep_their_scales_as_numbers(query: str, monkeypatch: pytest.MonkeyPatch) -> None:

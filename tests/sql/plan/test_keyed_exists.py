@@ -79,3 +79,8 @@ def test_the_join_follows_all_items_of_from(database, query, joins):
 )
 def test_other_forms_stay_sub_queries(database, condition):
     assert joins_of(database, f"SELECT id FROM marks a WHERE {condition}") == []
+
+
+def test_a_where_that_must_keep_its_order_gets_no_join(database):
+    query = f"SELECT id FROM (SELECT * FROM marks LIMIT 9) a WHERE wide % 7 > 0 AND 10 / wide IN (2, 5) AND {COMPUTED}"
+    assert joins_of(database, query) == []

@@ -631,3 +631,5 @@ def test_a_join_by_several_keys_gives_the_first_rows_in_their_order(database):
     shown = plan(database, f"SELECT a.many FROM {rows} ORDER BY a.few, a.many LIMIT 3")
     assert "Engine" not in shown
     assert max(map(int, re.findall(r"Rows Read: (\d+)", shown))) < 500, shown
+    # A merge join would first read a third of the table, which has the same first key.
+    assert "Merge" not in plan(database, f"SELECT a.many FROM {rows} ORDER BY a.few, a.many LIMIT 20", "auto", "COSTS")
