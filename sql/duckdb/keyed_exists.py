@@ -20,7 +20,7 @@ from dsdb.sql.ir.scalars import ColumnRef, Comparator, Not, Scalar, comparator_o
 
 
 def with_keyed_exists(select: Relational) -> Relational:
-    """Rewrite the WHERE of a node that is about to be printed.  No other pass knows these joins."""
+    """Rewrite the WHERE of a node.  This must be the last pass before printing, because the others take these joins for inner joins."""
     if not isinstance(select, Select) or not select.sub_queries or select.where is None or select.first is None:
         return select
     outer, joins, kept = set(select.item_columns), list[Join](), list[Scalar]()

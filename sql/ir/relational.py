@@ -419,7 +419,7 @@ class MatchedRows(Derived):
 
     @property
     def columns(self) -> tuple[str, ...]:
-        """None, because only its ON sees those of the query."""
+        """No columns: only the join's ON can name those of the query."""
         return ()
 
 

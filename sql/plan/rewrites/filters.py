@@ -195,7 +195,10 @@ def imply_equalities(node: Relational, context: Context) -> Relational:
 
 
 def _are_different(equal: Sequence[Scalar], context: Context) -> bool:
-    """Tell whether the last two of some scalars that must all be equal differ in this run, and assume the same of later runs."""
+    """Tell whether two joined columns have different values in this run, and assume the same of later runs.
+
+    equal: the two columns, and then their values.
+    """
     test = comparison(Comparator.EQ, *equal[-2:]).with_type(BOOL, nullable=True)
     if is_same(*test.operands) or not all(have_one_equality(each.type, equal[0].type) for each in equal) or not context.knows(test):
         return False

@@ -263,7 +263,7 @@ def _distinct_runs(arguments: Arguments, source: Operator | None, runs: float, s
 
 
 def _listed_values(name: str, plan: Operator | None, scope: Scope) -> float | None:
-    """Return how many values a column has if a list in a plan gives it the same ones for each outer row, as VALUES and unnest() may."""
+    """Return the number of values of a column that comes from an uncorrelated VALUES or unnest() in a plan; None for other columns."""
     origin = scope.planning.origin(name)
     for each in () if plan is None else walk_plan(plan):
         if isinstance(each, Values) and origin in each.columns:
