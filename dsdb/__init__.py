@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from dsdb.driver.tenants import Tenant
     from dsdb.sql.types.ranges.values import Multirange, Range
 
-__version__ = "0.7.0.dev0"
+__version__ = "0.7.0"
 
 apilevel = "2.0"
 threadsafety = 2
