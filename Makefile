@@ -233,7 +233,7 @@ moves: $(STAMP) ## generated lives of dsdb migrate, from the installed PostgreSQ
 
 ## Benchmarks
 
-figures: $(STAMP)-bench ## all figures of docs/benchmarks.md and the README; over two hours, and it resumes
+figures: $(STAMP)-bench ## all figures of docs/benchmarks.md and the README; about four hours, and it resumes
 	$(RUN) bench.figures $(ARGS)
 
 bench: $(STAMP)-bench ## dsdb beside etcd, PostgreSQL, Galera and SQLite

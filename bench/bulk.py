@@ -152,7 +152,7 @@ def run_turn(side: Side, work: Work) -> Turn:
     return Turn(seconds, used_s, results)
 
 
-def report(table: str, own: Sequence[Turn], peer: Sequence[Turn], *, is_kept: bool) -> None:
+def report(table: str, rows: int, own: Sequence[Turn], peer: Sequence[Turn], *, is_kept: bool) -> None:
     """Print the median times and ratios."""
     click.echo(f"{table:32}{'dsdb':>8}{'PostgreSQL':>12}{'ratio':>8}")
     ratios: dict[str, float] = {}
@@ -167,7 +167,7 @@ def report(table: str, own: Sequence[Turn], peer: Sequence[Turn], *, is_kept: bo
     if is_kept:
         total_s = statistics.median(sum(turn.seconds.values()) for turn in own)
         compared = f"{mean:.2f}× PostgreSQL's time (geometric mean; CPU {own_s / peer_s:.1f}); worst {ratios[worst]:.1f}×: {worst}"
-        keep(f"bulk changes of {ROWS:,} rows, {table} table", f"{total_s:.1f} s", compared)
+        keep(f"bulk changes of {rows:,} rows, {table} table", f"{total_s:.1f} s", compared)
 
 
 @click.command()
@@ -197,7 +197,7 @@ def main(rows: int | None, turns: int, nodes: int, tables: Sequence[str]) -> Non
                     own, peer = zip(*[[run_turn(side, work) for side in sides] for _ in range(turns)], strict=True)
                     if any(one.results != other.results for one, other in zip(own, peer, strict=True)):
                         raise click.ClickException("the results differ from PostgreSQL's")
-                    report(table, own, peer, is_kept=(count, nodes) == (ROWS, 3) and turns >= TURNS)
+                    report(table, count, own, peer, is_kept=rows is None and nodes == 3 and turns >= TURNS)
             click.echo(f"most memory of a node: {max(map(peak_mib, pids)):.0f} MiB")
 
 

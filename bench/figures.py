@@ -1,9 +1,9 @@
 """`make figures`: measure all figures of docs/benchmarks.md on one commit, and rewrite that page, its plots and the README's figures.
 
-    each step ─▶ build/figures/COMMIT/STEP.json ── when all are there ──▶ bench/figures.json ─▶ pages and plots
+    each step ─▶ its figures, if they are complete ─▶ bench/figures.json ─▶ pages and plots
 
-Another run on the same commit does only the steps that are missing; delete a step's file to repeat it.  Nothing outside build/ changes
-before all steps are done.  A benchmark that misses a goal still gives its figures.
+A figure names the last commit that changed the product, and a run leaves out the steps whose stored figures name the present one.  So you
+can interrupt it, commit the pages, and go on in any checkout.  A benchmark that misses a goal still gives its figures.
 """
 
 import importlib.util
@@ -12,14 +12,16 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import click
+from msgspec.structs import replace
 
 from bench.sides.port import end_servers_on_sigterm
-from bench.table import FIGURES, FIGURES_VARIABLE, PAGE, ROOT, Figure, current_commit, read_figures, write_figures, write_pages
+from bench.table import FIGURES, FIGURES_VARIABLE, PAGE, PRODUCT, ROOT, Figure, current_commit, read_figures, write_figures, write_pages
 
 LIBRARIES = ("matplotlib", "datafusion")
 PROGRAMS = ("pgbench", "sysbench", "cc")
@@ -55,16 +57,20 @@ STEPS = (
     Step("tpcds-clock", "bench.tpcds --scale 3 --nodes 1 --nodes 2 --pin", 2),
     Step("events", "bench.tpcds --suite events", 3),
     Step("large-joins", "bench.tpcds --suite joins --nodes 1 --nodes 3", 2),
+    Step("averages", "bench.tpcds --suite averages --nodes 1", 11),
     Step("functions", "bench.functions", 3),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("frames", "bench.frames", 4),
     Step("dask", "bench.dask_partitions", 1),
     Step("bulk", "bench.bulk", 2),
-    Step("grown", "bench.grown", 3, has_goals=True),
+    Step("bulk-wide", "bench.bulk --table orders --table documents", 2),
+    Step("grown", "bench.grown", 4, has_goals=True),
+    Step("grown-large", "bench.grown --rows 200000 --turns 1", 1, has_goals=True),
     Step("migrations", "bench.migrations --tables 100", 8),
     Step("large-schema", "bench.large_schema", 2),
     Step("background", "bench.background", 15, has_goals=True),
     Step("background-text", "bench.background --schema text", 4, has_goals=True),
+    Step("background-wide", "bench.background --schema wide", 5, has_goals=True),
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
     Step("slow-node", "bench.slow_node", 2, has_goals=True),
     Step("dialect", "bench.dialect", 1, has_goals=True),
@@ -86,44 +92,72 @@ STEPS = (
 )
 
 
-def run_step(step: Step, folder: Path, commit: str) -> str:
-    """Run a step, store its figures if they are complete, and return a word on how it went."""
-    partial, log = folder / f"{step.name}.partial", folder / f"{step.name}.log"
-    write_figures({}, partial)
-    command, variables = [sys.executable, "-u", "-m", *step.command.split()], os.environ | {FIGURES_VARIABLE: str(partial)}
+def run_step(step: Step, log: Path, commit: str) -> dict[str, Figure] | None:
+    """Run a step and return its figures, or None if they are incomplete.  Raises ClickException if they are of another commit."""
+    kept = log.with_suffix(".json")
+    write_figures({}, kept)
+    command, variables = [sys.executable, "-u", "-m", *step.command.split()], os.environ | {FIGURES_VARIABLE: str(kept)}
     with log.open("w") as file, subprocess.Popen(command, cwd=ROOT, env=variables, stdout=file, stderr=file) as process:
         try:
             code = process.wait()
         except SystemExit:
             process.terminate()  # Ctrl-C reaches it by itself
             raise
-    commits = [figure.commit for figure in read_figures(partial).values()]
-    if set(commits) - {commit}:
-        raise click.ClickException(f"the checkout has changed during {step.name}; go back to {commit} to resume")
-    if len(commits) < step.figures or code not in ((0, 1) if step.has_goals else (0,)):
-        return f"FAILED, see {log}"
-    partial.rename(folder / f"{step.name}.json")
-    return f"missed a goal, see {log}" if code else "done"
+    figures = {name: replace(figure, step=step.name) for name, figure in read_figures(kept).items()}
+    if any(figure.commit != commit for figure in figures.values()):
+        raise click.ClickException(f"the product has changed during {step.name}; go back to {commit} to resume")
+    if len(figures) < step.figures or code not in ((0, 1) if step.has_goals else (0,)):
+        click.echo(f"FAILED, see {log}", nl=False)
+        return None
+    click.echo(f"missed a goal, see {log}" if code else "done", nl=False)
+    return figures
 
 
-def measure(steps: Sequence[Step], folder: Path, commit: str) -> dict[str, Figure]:
-    """Run the steps that are not done, and return the figures of all.  Raises ClickException, at the end, if one has failed."""
-    folder.mkdir(parents=True, exist_ok=True)
-    files = {step: folder / f"{step.name}.json" for step in steps}
-    for step, file in files.items():
-        click.echo(f"{step.name:15}", nl=False)
+def due_steps(steps: Sequence[Step], figures: Mapping[str, Figure], commit: str) -> list[Step]:
+    """Return the steps that lack figures of a commit."""
+    counts = Counter(figure.step for figure in figures.values() if figure.commit == commit)
+    return [step for step in steps if counts[step.name] < step.figures]
+
+
+def with_step(stored: Mapping[str, Figure], step: Step, measured: Mapping[str, Figure]) -> dict[str, Figure]:
+    """Return all figures in the order of the steps, with new ones in place of a step's earlier ones."""
+    places = {each.name: place for place, each in enumerate(STEPS)}
+    others = [(name, figure) for name, figure in stored.items() if figure.step != step.name and name not in measured]
+    return dict(sorted([*others, *measured.items()], key=lambda item: places.get(item[1].step, len(places))))
+
+
+def measure(steps: Sequence[Step], path: Path, logs: Path, commit: str) -> None:
+    """Run steps, and store the figures of each in a file.  Raises ClickException, at the end, if one has failed."""
+    logs.mkdir(parents=True, exist_ok=True)
+    failed = []
+    for step in steps:
+        click.echo(f"{step.name:17}", nl=False)
         began = time.monotonic()
-        click.echo("done earlier" if file.exists() else f"{run_step(step, folder, commit)} ({time.monotonic() - began:.0f} s)")
-    if failed := [step.name for step, file in files.items() if not file.exists()]:
-        raise click.ClickException(f"no page has changed, as these steps failed: {', '.join(failed)}.  Another run repeats only them.")
-    return {name: figure for file in files.values() for name, figure in read_figures(file).items()}
+        if (figures := run_step(step, logs / f"{step.name}.log", commit)) is None:
+            failed.append(step.name)
+        else:
+            write_figures(with_step(read_figures(path), step, figures), path)
+        click.echo(f" ({time.monotonic() - began:.0f} s)")
+    if failed:
+        raise click.ClickException(f"these steps failed, and keep their earlier figures: {', '.join(failed)}")
 
 
 @click.command()
-def main() -> None:
-    """Measure the figures of the manual.  It takes over two hours on two cores, which nothing else may use."""
+@click.argument("names", metavar="[STEP]...", nargs=-1, type=click.Choice([step.name for step in STEPS]))
+@click.option("--list", "only_lists", is_flag=True, help="Only list the steps that would run.")
+def main(names: Sequence[str], only_lists: bool) -> None:
+    """Measure the figures of the manual that are of older code, or those of the named steps.
+
+    All steps take about four hours on two cores, which nothing else may use.
+    """
     end_servers_on_sigterm()
-    if (commit := current_commit()).endswith("+"):
+    commit = current_commit(PRODUCT)
+    steps = [step for step in STEPS if step.name in names] if names else due_steps(STEPS, read_figures(), commit)
+    if only_lists:
+        for step in steps:
+            click.echo(f"{step.name:17}python -m {step.command}")
+        return
+    if commit.endswith("+"):
         raise click.ClickException("dsdb has uncommitted changes, and figures belong to a commit")
     if missing := [name for name in LIBRARIES if importlib.util.find_spec(name) is None]:
         raise click.ClickException(f"{missing[0]} is not installed: pip install '.[bench]'")
@@ -133,11 +167,14 @@ def main() -> None:
         click.echo(f"The machine's load is {load:.1f}.  Other programs spoil the figures.")
     from bench.plots import draw
 
-    figures = measure(STEPS, ROOT / "build" / "figures" / commit, commit)
-    draw(figures, PAGE.parent)
-    write_figures(figures, FIGURES)
-    write_pages(figures)
-    click.echo(f"The pages and plots have {len(figures)} figures of {commit}.")
+    try:
+        measure(steps, FIGURES, ROOT / "build" / "figures", commit)
+    finally:
+        figures = read_figures()
+        draw(figures, PAGE.parent)
+        write_pages(figures)
+    present = sum(figure.commit == commit for figure in figures.values())
+    click.echo(f"{present} of the {len(figures)} figures of the pages and plots are of {commit}.")
 
 
 if __name__ == "__main__":

@@ -1,11 +1,12 @@
 """`python -m bench.overload`: 900 connections offer several times what a database can bear, time out after 2 s, and retry at once.
 
-    24 clients without pauses: the capacity ─▶ half of it ─▶ 3 times ─▶ half ─▶ 10 times ─▶ half
+    a new database ─▶ 24 clients without pauses: the capacity ─▶ half of it ─▶ 3 times ─▶ half      and the same with 10 times
 
 Goals: 0.7 and 0.5 of the capacity commit in time, no lease is lost, and from 5 s after the load has fallen, new requests commit at their
 first attempt, but for conflicts.  Clients that never give up get no error.  The exit code is 1 if dsdb misses one.
 """
 
+import itertools
 import math
 import random
 import resource
@@ -13,8 +14,8 @@ import statistics
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -101,53 +102,61 @@ def _median_ms(attempts: Sequence[Attempt]) -> str:
     return f"{1000 * statistics.median([each.ended - each.began for each in attempts] or [math.nan]):.0f} ms"
 
 
-def measure(urls: Sequence[str], load: str, plan: Plan, leases_lost: Callable[[], int]) -> dict[int, Outcome]:
-    """Overload a database once for each factor, and print what happens."""
+def measure(urls: Sequence[str], load: str, times: int, plan: Plan, leases_lost: Callable[[], int]) -> Outcome:
+    """Offer a database so many times its capacity, and print what happens."""
     with closing(Clients(urls, FEW_CONNECTIONS, LOADS[load], "never", TIMEOUT_S)) as few:
         few.offer(math.inf, CALM_S)
         capacity = max(len(in_time(few.offer(math.inf, CAPACITY_S), math.inf)), 1) / CAPACITY_S
-    found, timeout_s = {}, math.inf if plan.gives_up in ("never", "statement_timeout") else TIMEOUT_S
+    timeout_s = math.inf if plan.gives_up in ("never", "statement_timeout") else TIMEOUT_S
     with closing(Clients(urls, plan.connections, LOADS[load], plan.gives_up, TIMEOUT_S)) as clients:
         clients.connect()
         click.echo(f"  {load}: capacity {capacity:.0f}/s; at half of it {_median_ms(clients.offer(capacity / 2, CALM_S))}")
-        for times in plan.times:
-            lost = leases_lost()
-            seconds = [clients.offer(times * capacity, 1) for _ in range(plan.seconds)]
-            good = [each for second in seconds for each in in_time(second, timeout_s)]
-            failures = Counter(each.outcome for second in seconds for each in second if each.outcome not in (COMMITTED, CONFLICT))
-            clients.offer(capacity / 2, RECOVERY_S)
-            calm_at = time.monotonic()
-            # A request that hangs must have the time to fail.
-            calm = [each for each in clients.offer(capacity / 2, 1 + TIMEOUT_S) if each.is_first and each.began >= calm_at]
-            calm = [each for each in calm if each.outcome != CONFLICT]
-            share, recovered = len(good) / plan.seconds / capacity, len(in_time(calm, timeout_s)) / max(len(calm), 1)
-            found[times] = Outcome(share, recovered, leases_lost() - lost, failures.total())
-            click.echo(
-                f"  {times} times: {share:.2f} in time, {_median_ms(good)}; {dict(failures)}; {found[times].leases_lost} leases lost"
-            )
-            click.echo(f"    each second: {' '.join(str(len(in_time(second, timeout_s))) for second in seconds)}")
-            click.echo(f"    {RECOVERY_S:.0f} s later: {recovered:.1%} of {len(calm)} new requests commit at once, {_median_ms(calm)}")
-    return found
+        lost = leases_lost()
+        seconds = [clients.offer(times * capacity, 1) for _ in range(plan.seconds)]
+        good = [each for second in seconds for each in in_time(second, timeout_s)]
+        failures = Counter(each.outcome for second in seconds for each in second if each.outcome not in (COMMITTED, CONFLICT))
+        clients.offer(capacity / 2, RECOVERY_S)
+        calm_at = time.monotonic()
+        # A request that hangs must have the time to fail.
+        calm = [each for each in clients.offer(capacity / 2, 1 + TIMEOUT_S) if each.is_first and each.began >= calm_at]
+        calm = [each for each in calm if each.outcome != CONFLICT]
+        share, recovered = len(good) / plan.seconds / capacity, len(in_time(calm, timeout_s)) / max(len(calm), 1)
+        outcome = Outcome(share, recovered, leases_lost() - lost, failures.total())
+    click.echo(f"  {times} times: {share:.2f} in time, {_median_ms(good)}; {dict(failures)}; {outcome.leases_lost} leases lost")
+    click.echo(f"    each second: {' '.join(str(len(in_time(second, timeout_s))) for second in seconds)}")
+    click.echo(f"    {RECOVERY_S:.0f} s later: {recovered:.1%} of {len(calm)} new requests commit at once, {_median_ms(calm)}")
+    return outcome
 
 
-def run_side(name: str, directory: Path, plan: Plan) -> dict[str, dict[int, Outcome]]:
-    """Start a database, and measure each load.  name: dsdb, postgres, or a commit.  Raises SideMissing, ToolError."""
+@contextmanager
+def new_database(name: str, nodes: int) -> Iterator[tuple[list[str], Callable[[], int]]]:
+    """Start a database, and yield its addresses and a function that counts its lost leases."""
+    with tempfile.TemporaryDirectory(prefix="dsdb-bench-") as folder:
+        (directory := Path(folder)).chmod(0o755)  # PostgreSQL runs as another user
+        if name == "postgres":
+            with closing(PostgresSide(directory, kv_rows=0, wide_rows=0)) as postgres:
+                postgres.options = ("-c", "max_connections=1000")
+                postgres.start()
+                yield [postgres.address], lambda: 0
+            return
+        with closing(DsdbSide(directory, kv_rows=0, wide_rows=0, http=True, commit=None if name == "dsdb" else name, nodes=nodes)) as side:
+            side.start()
+            urls = [f"postgresql://root@{node.address}/defaultdb" for node in side.nodes]
+            yield urls, lambda: int(sum(read_metrics(node)["dsdb_store_leases_lost_total"] for node in side.nodes))
+
+
+def run_side(name: str, plan: Plan) -> dict[tuple[str, int], Outcome]:
+    """Measure each load and factor.  name: dsdb, postgres, or a commit.  Raises SideMissing, ToolError.
+
+    Each gets a new database, because a database may not have recovered from the overload before.
+    """
     click.echo(name)
-    if name == "postgres":
-        with closing(PostgresSide(directory, kv_rows=0, wide_rows=0)) as postgres:
-            postgres.options = ("-c", "max_connections=1000")
-            postgres.start()
-            tools.execute(postgres.address, SETUP)
-            return {load: measure([postgres.address], load, plan, int) for load in plan.loads}
-    with closing(DsdbSide(directory, kv_rows=0, wide_rows=0, http=True, commit=None if name == "dsdb" else name, nodes=plan.nodes)) as side:
-        side.start()
-        urls = [f"postgresql://root@{node.address}/defaultdb" for node in side.nodes]
-        tools.execute(urls[0], SETUP)
-
-        def leases_lost() -> int:
-            return int(sum(read_metrics(node)["dsdb_store_leases_lost_total"] for node in side.nodes))
-
-        return {load: measure(urls, load, plan, leases_lost) for load in plan.loads}
+    found = {}
+    for load, times in itertools.product(plan.loads, plan.times):
+        with new_database(name, plan.nodes) as (urls, leases_lost):
+            tools.execute(urls[0], SETUP)
+            found[load, times] = measure(urls, load, times, plan, leases_lost)
+    return found
 
 
 def is_missed(times: int, outcome: Outcome, gives_up: str) -> bool:
@@ -171,15 +180,13 @@ def main(sides: Sequence[str], **options: Any) -> None:
     files, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(files, min(4 * plan.connections, files_max)), files_max))
     try:
-        with tempfile.TemporaryDirectory(prefix="dsdb-bench-") as directory:
-            Path(directory).chmod(0o755)  # PostgreSQL runs as another user
-            found = {name: run_side(name, Path(directory), plan) for name in sides}
+        found = {name: run_side(name, plan) for name in sides}
     except (SideMissing, tools.ToolError) as error:
         raise click.ClickException(str(error)) from error
-    ours = [(load, times, outcome) for load, outcomes in found.pop("dsdb", {}).items() for times, outcome in outcomes.items()]
+    ours = [(load, times, outcome) for (load, times), outcome in found.pop("dsdb", {}).items()]
     for load, times, outcome in ours if plan == Plan() and "postgres" in found else ():
-        value = f"{outcome.share:.2f} of the capacity commits in time, {outcome.leases_lost} leases lost"
-        keep(f"{CONNECTIONS} connections offer {times} times the capacity", value, f"postgres {found['postgres'][load][times].share:.2f}")
+        name = f"commits in time ÷ capacity, when clients offer {times} times the capacity"
+        keep(name, f"{outcome.share:.2f}", f"PostgreSQL {found['postgres'][load, times].share:.2f}")
     if missed := [f"{load} at {times} times" for load, times, outcome in ours if is_missed(times, outcome, plan.gives_up)]:
         raise click.ClickException(f"a goal is missed: {', '.join(missed)}")
 

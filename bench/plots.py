@@ -8,7 +8,7 @@ import matplotlib
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure as Picture
 
-from bench.table import CLUSTER_RATE, LATENCY, PLOTS, SCALE_OUT, Figure, number_in
+from bench.table import CLUSTER_RATE, GROWN, LARGE_QUERIES, LATENCY, PLOTS, SCALE_OUT, Figure, number_in
 
 STYLE = {"svg.fonttype": "none", "svg.hashsalt": "dsdb", "axes.spines.top": False, "axes.spines.right": False}
 """Text stays text, and the same figures give the same file."""
@@ -47,9 +47,44 @@ def latency_against_rows(axes: Axes, figures: Mapping[str, Figure]) -> None:
     axes.figure.legend(frameon=False, loc="outside lower center", ncols=len(statements), fontsize="small")
 
 
+def queries_against_nodes(axes: Axes, figures: Mapping[str, Figure]) -> None:
+    suites: dict[str, list[tuple[float, float, float]]] = {}
+    for name, figure in figures.items():
+        found = re.fullmatch(r"(.+), (\d+) nodes", name)
+        if found and (shares := re.match(r"([\d.]+)× one node; all nodes ([\d.]+)×", figure.compared)):
+            suites.setdefault(found[1], [(1, 1, 1)]).append((int(found[2]), float(shares[1]), float(shares[2])))
+    for number, (suite, points) in enumerate(suites.items()):
+        nodes, busiest, together = zip(*sorted(points))
+        axes.plot(nodes, busiest, "o-", color=f"C{number}", label=f"{suite},\nthe busiest node")
+        axes.plot(nodes, together, "x:", color=f"C{number}", label=f"{suite},\nall nodes together")
+    sizes = range(1, 7)
+    axes.plot(sizes, [1 / nodes for nodes in sizes], "--", color="black", label="an equal share\nof one node's work")
+    axes.set(title="Processor time of large queries", xlabel="nodes", ylabel="time ÷ that of one node", xticks=sizes, ylim=(0, None))
+    axes.figure.legend(frameon=False, loc="outside lower center", ncols=len(suites) + 1, fontsize="small")
+
+
+def changes_against_rows(axes: Axes, figures: Mapping[str, Figure]) -> None:
+    points = [(number_in(name), number_in(one.compared), number_in(one.compared.partition("worst")[2])) for name, one in figures.items()]
+    rows, means, worst = zip(*sorted(points))
+    axes.semilogx(rows, means, "o-", label="geometric mean of ten statements")
+    axes.semilogx(rows, worst, "x:", color="C0", label="the worst of them")
+    axes.axhline(1, linestyle="--", color="black", label="PostgreSQL")
+    axes.set_xticks(rows, [f"{count:,.0f}" for count in rows])
+    axes.minorticks_off()
+    axes.set(title="Changes of tables with triggers, cascades and partitions", ylim=(0, None))
+    axes.set(xlabel="rows that a statement changes", ylabel="time ÷ PostgreSQL's")
+    axes.figure.legend(frameon=False, loc="outside lower center", ncols=3, fontsize="small")
+
+
 def draw(figures: Mapping[str, Figure], folder: Path) -> None:
-    """Write both plots."""
-    for module, plot in ((SCALE_OUT, rate_against_nodes), (LATENCY, latency_against_rows)):
+    """Write all plots."""
+    plots = {
+        SCALE_OUT: rate_against_nodes,
+        LATENCY: latency_against_rows,
+        LARGE_QUERIES: queries_against_nodes,
+        GROWN: changes_against_rows,
+    }
+    for module, plot in plots.items():
         with matplotlib.rc_context(STYLE):
             picture = Picture(figsize=(7.5, 4.5), layout="constrained")
             plot(picture.subplots(), {name: one for name, one in figures.items() if one.module == module})

@@ -3,7 +3,7 @@
     benchmark ── keep("pgbench, 1 client", "165/s") ──▶ bench/figures.json ──▶ docs/benchmarks.md, README.md
 
 A benchmark keeps its figures after a run of the usual size, so a quick try does not replace them.  A figure replaces the earlier one with
-the same name.  `make figures` replaces them all.
+the same name.  `make figures` replaces all that were measured on older code.
 """
 
 import os
@@ -11,6 +11,7 @@ import platform
 import re
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -41,8 +42,13 @@ RATIOS_OF_SPEED = ("bench.everyday", "bench.contention", "bench.tpcc", "bench.tp
 """Benchmarks whose `2× postgres` means twice the speed.  In the others it means twice the time."""
 RATIO = re.compile(r"([\d.]+) ?× (as fast as )?(postgres(?:ql)?|duckdb|one node)('s(?: time)?)?", re.IGNORECASE)
 TIME_RATIO = re.compile(rf"([\d.]+)× ({'|'.join(PEERS.values())})'s time")
-SCALE_OUT, LATENCY = "bench.scale_out", "bench.latency"
-PLOTS = {SCALE_OUT: ("rate-nodes.svg", "Rate against virtual nodes"), LATENCY: ("latency-rows.svg", "Latency against rows")}
+SCALE_OUT, LATENCY, LARGE_QUERIES, GROWN = "bench.scale_out", "bench.latency", "bench.tpcds", "bench.grown"
+PLOTS = {
+    SCALE_OUT: ("rate-nodes.svg", "Rate against virtual nodes"),
+    LATENCY: ("latency-rows.svg", "Latency against rows"),
+    LARGE_QUERIES: ("queries-nodes.svg", "Processor time of large queries against nodes"),
+    GROWN: ("changes-rows.svg", "Time of changes against their rows"),
+}
 """Module → the file beside the page, and its description."""
 CLUSTER_RATE = re.compile(r"(\d+) virtual nodes, (?!reads through one gateway)(.+)")
 PRODUCT = ("dsdb", "sql", "storage")
@@ -53,7 +59,7 @@ GOAL = re.compile(r" \(goal [^)]*\)|[,;] goal [^;]*|^goal [^;]*(?:; )?")
 """A goal with its separator.  It may have commas, and ends at a semicolon."""
 
 
-class Figure(msgspec.Struct, frozen=True, kw_only=True):
+class Figure(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One result of a benchmark, and where it was measured."""
 
     module: str
@@ -62,8 +68,11 @@ class Figure(msgspec.Struct, frozen=True, kw_only=True):
     compared: str
     """Ratios to peers, or the goal."""
     commit: str
+    """The last one that had changed the product."""
     python: str
     cores: int
+    step: str = ""
+    """The step of `make figures`, unless the benchmark ran by itself."""
 
 
 def check_out(commit: str, target: Path) -> Path:
@@ -92,7 +101,7 @@ def keep(name: str, value: str, compared: str = "", path: Path | None = None) ->
         module=_module(),
         value=value,
         compared=compared,
-        commit=current_commit(),
+        commit=current_commit(PRODUCT),
         python=platform.python_version(),
         cores=os.cpu_count() or 0,
     )
@@ -104,13 +113,16 @@ def _module() -> str:
     return spec.name.removesuffix(".__main__") if spec is not None else ""
 
 
-def current_commit() -> str:
-    """Return the short name of the commit, with + if the product has uncommitted changes."""
+def current_commit(paths: Sequence[str] = ()) -> str:
+    """Return the short name of the last commit, or of the last that changed one of the paths.
+
+    It ends with + if the product has uncommitted changes.
+    """
 
     def git(*arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=False)
 
-    commit = git("rev-parse", "--short", "HEAD").stdout.strip()
+    commit = git("log", "-1", "--format=%h", "--", *paths).stdout.strip()
     if not commit:
         return "unknown"  # not a checkout
     return f"{commit}+" if git("diff", "--quiet", "HEAD", "--", *PRODUCT).returncode else commit
@@ -175,7 +187,7 @@ def page_with(text: str, figures: dict[str, Figure]) -> str:
     for module in modules_of(text):
         own = {name: one for name, one in figures.items() if one.module == module}
         parts = [markdown(own), *([] if is_uniform else [origin(own)])] if own else ["Not measured yet."]
-        if module in PLOTS and (PAGE.parent / PLOTS[module][0]).exists():
+        if module in PLOTS:
             parts.insert(0, "![{1}]({0})".format(*PLOTS[module]))
         text = with_table(text, "\n\n".join(parts), (f"<!-- {module}: begin -->", f"<!-- {module}: end -->"))
     return with_table(text, origin(figures) if is_uniform else "The figures are of several commits, which each table names.")

@@ -105,6 +105,11 @@ class Results:
         worst = max(sum(cost.cpu_s) / sum(self._peer_costs[name].cpu_s) for name, cost in self.costs.items())
         return f"{own.all_s:.1f} s of processor time", f"{own.all_s / peer.all_s:.2f}× DuckDB's; the worst query {worst:.1f}×"
 
+    def figure_of(self, name: str) -> tuple[str, str]:
+        """Return the value and the comparison of one query on one node."""
+        own_s, peer_s = sum(self.costs[name].cpu_s), sum(self._peer_costs[name].cpu_s)
+        return f"{own_s:.3f} s of processor time", f"{own_s / peer_s:.1f}× DuckDB's"
+
 
 def prepare_data(suite: Suite, scale: float, data: Path) -> None:
     """Generate the suite's files, unless they exist."""
@@ -200,6 +205,8 @@ def main(
         click.echo(" | ".join(figure))
         if scale >= 1 and not (chosen or query_memory):
             keep(*figure)
+            for name, description in suite.descriptions.items() if (scale, count, is_pinned) == (1, 1, False) else ():
+                keep(f"{suite.title}: {description}", *result.figure_of(name))
 
 
 if __name__ == "__main__":

@@ -46,5 +46,17 @@ QUERIES = {
         WHERE coalesce(m.unit / nullif(n.unit, 0), 0) > 1.100001""",
     "rows": "SELECT count(*) FROM readings WHERE cost / y > 1.5000001",
 }
+DESCRIPTIONS = {
+    "scores": "`(x - avg(x) OVER w) / stddev(x) OVER w` for a million rows",
+    "above": "`x > 1.3 * avg(x) OVER w + 0.001`, 1,000 partitions",
+    "ties": "`x >= avg(x) OVER w`, 400,000 partitions",
+    "having": "`HAVING stddev(x) > 0.5001 * avg(y)`, 400,000 groups",
+    "limit": "`avg(x)` of two million groups, `ORDER BY count(*) LIMIT 10`",
+    "top": "the first 10 of 400,000 groups by a difference of averages",
+    "ranks": "`rank()` by 400,000 averages, which needs all their digits",
+    "nested": "a comparison with the average of a correlated sub-query",
+    "plain": "sum and maximum of a plain `numeric` column",
+    "pattern": "`regexp_replace` with an optional group",
+}
 
-AVERAGES = Suite("averages", {"readings": "id"}, generate, lambda _: QUERIES, plain_columns=frozenset({"price"}))
+AVERAGES = Suite("averages", {"readings": "id"}, generate, lambda _: QUERIES, plain_columns=frozenset({"price"}), descriptions=DESCRIPTIONS)

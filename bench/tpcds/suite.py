@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
+from types import MappingProxyType
 from typing import NamedTuple
 
 import duckdb
@@ -20,6 +21,8 @@ class Suite(NamedTuple):
     query_memory_mib: int = 1024
     plain_columns: frozenset[str] = frozenset()
     """Decimals that dsdb stores as `numeric` without a precision, which DuckDB lacks."""
+    descriptions: Mapping[str, str] = MappingProxyType({})
+    """Of the queries that have a figure of their own on one node."""
 
 
 def write_tables(sources: Mapping[str, str], directory: Path) -> None:

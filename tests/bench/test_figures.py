@@ -5,8 +5,8 @@ from pathlib import Path
 import click
 import pytest
 
-from bench.figures import STEPS, Step, measure
-from bench.table import PAGE, current_commit, modules_of
+from bench.figures import STEPS, Step, due_steps, measure
+from bench.table import PAGE, PRODUCT, current_commit, modules_of, read_figures, write_figures
 
 BENCHMARK = """
 import sys
@@ -17,24 +17,40 @@ sys.exit(int(sys.argv[2]))
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def stored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "planted.py").write_text(BENCHMARK)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    return tmp_path / "steps"
+    write_figures({}, path := tmp_path / "figures.json")
+    return path
 
 
 def test_the_page_describes_exactly_the_benchmarks_that_run() -> None:
     assert modules_of(PAGE.read_text()) == list(dict.fromkeys(step.command.split()[0] for step in STEPS))
 
 
-def test_a_second_run_repeats_only_the_steps_that_failed(folder: Path) -> None:
+def test_each_stored_figure_belongs_to_a_step_of_its_benchmark() -> None:
+    modules = {step.name: step.command.split()[0] for step in STEPS}
+    assert [name for name, figure in read_figures().items() if figure.step and modules.get(figure.step) != figure.module] == []
+
+
+def test_a_second_run_repeats_only_the_steps_that_failed(stored: Path) -> None:
     steps = [Step("wrong", "planted a 1", 1), Step("short", "planted b 1", 2, has_goals=True), Step("slow", "planted c 1", 1, True)]
-    with pytest.raises(click.ClickException, match=r"failed: wrong, short\."):
-        measure(steps, folder, current_commit())
-    steps = [Step("wrong", "planted a 0", 1), Step("slow", "planted repeated 0", 1)]
-    assert list(measure(steps, folder, current_commit())) == ["a", "c"]
+    commit = current_commit(PRODUCT)
+    with pytest.raises(click.ClickException, match=r"earlier figures: wrong, short$"):
+        measure(steps, stored, stored.parent, commit)
+    assert list(read_figures(stored)) == ["c"]
+    assert due_steps(steps, read_figures(stored), commit) == steps[:2]
+    assert due_steps(steps, read_figures(stored), "a later commit") == steps
 
 
-def test_figures_of_another_commit_are_refused(folder: Path) -> None:
-    with pytest.raises(click.ClickException, match="the checkout has changed"):
-        measure([Step("one", "planted a 0", 1)], folder, "another")
+def test_a_step_replaces_its_own_figures_and_keeps_its_place(stored: Path) -> None:
+    first, second = (step.name for step in STEPS[:2])
+    steps = [Step(first, "planted old 0", 1), Step(second, "planted other 0", 1), Step(first, "planted new 0", 1)]
+    measure(steps, stored, stored.parent, current_commit(PRODUCT))
+    assert list(read_figures(stored)) == ["new", "other"]
+
+
+def test_figures_of_another_commit_are_refused(stored: Path) -> None:
+    with pytest.raises(click.ClickException, match="the product has changed"):
+        measure([Step("one", "planted a 0", 1)], stored, stored.parent, "another")
+    assert read_figures(stored) == {}
