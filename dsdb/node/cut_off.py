@@ -13,6 +13,7 @@ Not here: ranges with one replica, for which nobody else can speak.
 """
 
 import logging
+from collections.abc import Mapping
 from contextlib import suppress
 
 import trio
@@ -73,14 +74,22 @@ class CutOffWatch:
 
     async def _find(self, lost: list[NodeId]) -> tuple[NodeId, RangeDescriptor] | None:
         """Return one of the lost nodes and a range that it leads, if another replica says so."""
+        ranges = [desc for desc in await self._next_ranges() if any(voter.node_id in lost for voter in desc.voters)]
         by_witness: dict[NodeId, list[RangeDescriptor]] = {}
-        for desc in await self._next_ranges():
-            voters = [voter.node_id for voter in desc.voters]
-            if any(node_id in lost for node_id in voters):
-                for node_id in [node_id for node_id in voters if node_id != self._node_id]:
-                    self._peers.connect_nowait(node_id)  # perhaps nothing else has needed it lately
-                    if self._peers.is_connected(node_id):
-                        by_witness.setdefault(node_id, []).append(desc)
+        for desc in ranges:
+            for node_id in [voter.node_id for voter in desc.voters if voter.node_id != self._node_id]:
+                self._peers.connect_nowait(node_id)  # perhaps nothing else has needed it lately
+                if self._peers.is_connected(node_id):
+                    by_witness.setdefault(node_id, []).append(desc)
+        leaders = await self._ask_for_leaders(by_witness)
+        # A leaseholder that is cut off cannot publish a change of its replicas, so other nodes may have them by now.
+        named = {desc.range_id for _, desc in leaders}
+        if unknown := [desc for desc in ranges if desc.range_id not in named and len(desc.voters) > 1]:
+            leaders += await self._ask_for_leaders(dict.fromkeys(self._peers.connected_nodes(), unknown))
+        return min([(node_id, desc) for node_id, desc in leaders if node_id in lost], key=lambda each: each[1].range_id, default=None)
+
+    async def _ask_for_leaders(self, by_witness: Mapping[NodeId, list[RangeDescriptor]]) -> list[tuple[NodeId, RangeDescriptor]]:
+        """Ask each of some nodes about some ranges.  Return the leaders that they name, with their ranges."""
         found: list[tuple[NodeId, RangeDescriptor]] = []
 
         async def ask(witness: NodeId, ranges: list[RangeDescriptor]) -> None:
@@ -88,12 +97,12 @@ class CutOffWatch:
                 request = LeadersRequest(tuple([desc.range_id for desc in ranges]))
                 reply = await self._peers.call(witness, LEADERS, request, timeout_s=LOOK_S)
                 leaders = [(desc.replica_on(store_id), desc) for desc, store_id in zip(ranges, reply.stores)]
-                found.extend([(leader.node_id, desc) for leader, desc in leaders if leader is not None and leader.node_id in lost])
+                found.extend([(leader.node_id, desc) for leader, desc in leaders if leader is not None])
 
         async with trio.open_nursery() as nursery:
             for witness, ranges in sorted(by_witness.items()):
                 nursery.start_soon(ask, witness, ranges)
-        return min(found, key=lambda each: each[1].range_id, default=None)
+        return found
 
     async def _next_ranges(self) -> list[RangeDescriptor]:
         """Return the range that was found last, the system range, and the next ones that it lists.  The cache may lack them."""

@@ -172,6 +172,10 @@ class Peers:
         if (peer := self._peers.get(node_id)) is not None and peer.connection is not None:
             peer.connection.spare_ping()
 
+    def connected_nodes(self) -> list[NodeId]:
+        """Return the nodes to which there is a control connection."""
+        return [node_id for node_id, peer in self._peers.items() if peer.connection is not None]
+
     def lost_nodes(self) -> dict[NodeId, float]:
         """Return the nodes to which this one has lost its connection or cannot get one, and for how many seconds."""
         now = self._clock.now()
