@@ -89,6 +89,7 @@ STEPS = (
     Step("slowed", "bench.scale_out --load e --by-hand --real", 2),
     Step("slowed-0.5", "bench.scale_out --load e --by-hand --real --nodes 6 --against bc673a44", 1),
     Step("regions", "bench.scale_out --regions", 1, has_goals=True),
+    Step("shortcuts", "bench.shortcuts", 14, has_goals=True),
 )
 
 

@@ -9,6 +9,7 @@ from bench.scale_out.experiment import Experiment
 from bench.scale_out.worker import measure
 from bench.shortcuts import load
 from bench.shortcuts.cases import CASES, NODES
+from bench.table import keep
 
 GAIN_MIN = 1.1
 """A shortcut must improve a latency by this factor."""
@@ -31,7 +32,9 @@ def measure_gain(name: str, round_trip_ms: float) -> float:
         variants=(SWITCH_OFF.format(name),),
     )
     on_ms, off_ms = (1000 * statistics.median(result.latencies_s[name]) for result in measure(experiment))
-    click.echo(f"{name:20} {'three regions' if round_trip_ms else 'one region':14} {off_ms:7.2f} ms off {on_ms:7.2f} ms on")
+    regions = "three regions" if round_trip_ms else "one region"
+    click.echo(f"{name:20} {regions:14} {off_ms:7.2f} ms off {on_ms:7.2f} ms on")
+    keep(f"`enable_{name}`, {regions}: {case.title}", f"{on_ms:.2f} ms", f"{off_ms:.2f} ms without it")
     return off_ms / on_ms
 
 

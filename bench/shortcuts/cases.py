@@ -22,6 +22,7 @@ MISPLACED = """SELECT table_name, leaseholder, replicas FROM system.ranges
 class Case(NamedTuple):
     """One transaction, and the node of its clients.  without: a shortcut that builds on this one, and would add its own gain."""
 
+    title: str
     gateway: int
     statements: tuple[str, ...]
     without: str | None = None
@@ -34,13 +35,13 @@ def _updates(table: str) -> list[str]:
 _READ = "SELECT v FROM rates WHERE id = $1"
 _JOIN = "SELECT c.v FROM accounts a JOIN accounts b ON b.id = a.next JOIN accounts c ON c.id = b.next WHERE a.id = $1"
 CASES = {
-    "latched_reads": Case(2, (_READ,)),
-    "read_leases": Case(3, (_READ,)),
-    "index_copies": Case(4, (_READ,)),
-    "lookup_prefetch": Case(4, (_JOIN,)),
-    "borrowed_timestamps": Case(2, ("BEGIN", *_updates("accounts"), "COMMIT")),
-    "speculative_reads": Case(3, ("CALL pay($1)",), without="follower_commits"),
-    "follower_commits": Case(3, (_updates("central")[0],)),
+    "latched_reads": Case("a read by key at the leaseholder", 2, (_READ,)),
+    "read_leases": Case("a read by key at a follower", 3, (_READ,)),
+    "index_copies": Case("a read by key at a node without a replica", 4, (_READ,)),
+    "lookup_prefetch": Case("a join of three rows at a node without a replica", 4, (_JOIN,)),
+    "borrowed_timestamps": Case("a transaction of four updates at the leaseholder", 2, ("BEGIN", *_updates("accounts"), "COMMIT")),
+    "speculative_reads": Case("a `CALL` of four updates at a follower", 3, ("CALL pay($1)",), without="follower_commits"),
+    "follower_commits": Case("an update at a follower", 3, (_updates("central")[0],)),
 }
 """By shortcut.  They run under READ COMMITTED."""
 

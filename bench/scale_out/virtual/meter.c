@@ -26,14 +26,14 @@ static Account *open_account(PyObject *code) {
     if (!account) return (Account *)PyErr_NoMemory();
     *account = opened;
     accounts = account;
-    return _PyCode_SetExtra(code, account_slot, account) < 0 ? NULL : account;
+    return PyUnstable_Code_SetExtra(code, account_slot, account) < 0 ? NULL : account;
 }
 
 static Account *account_of(PyFrameObject *frame) {
     PyObject *code = (PyObject *)PyFrame_GetCode(frame);
     Py_DECREF(code); /* the frame keeps it */
     void *account = NULL;
-    if (_PyCode_GetExtra(code, account_slot, &account) < 0) return NULL;
+    if (PyUnstable_Code_GetExtra(code, account_slot, &account) < 0) return NULL;
     return account ? account : open_account(code);
 }
 
@@ -103,7 +103,7 @@ static PyMethodDef methods[] = {
 static PyModuleDef definition = {PyModuleDef_HEAD_INIT, "meter", NULL, -1, methods};
 
 PyMODINIT_FUNC PyInit_meter(void) {
-    account_slot = _PyEval_RequestCodeExtraIndex(NULL);
+    account_slot = PyUnstable_Eval_RequestCodeExtraIndex(NULL);
     trace_lines = PyUnicode_InternFromString("f_trace_lines");
     trace_opcodes = PyUnicode_InternFromString("f_trace_opcodes");
     return trace_lines && trace_opcodes ? PyModule_Create(&definition) : NULL;
