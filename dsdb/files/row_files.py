@@ -26,7 +26,7 @@ from dsdb.files.locations import Location, known_fault
 from dsdb.files.options import FORMATS, TEXT_FORMATS, FileOptions, format_of, options_of
 from dsdb.files.predicate_pushdown import filter_of
 from dsdb.files.type_inference import ColumnType
-from dsdb.files.type_merging import NUMBERS, Family, NoCommonTypeError, common_type, converted, family_of
+from dsdb.files.type_merging import NUMBERS, Family, NoCommonTypeError, common_type, converted, family_of, item_family_of
 from dsdb.files.typed_files import TypedFile, open_typed
 
 if TYPE_CHECKING:
@@ -193,7 +193,8 @@ class _TypedTable:
     def _merged_field(self, name: str, fields: "list[tuple[Location, pa.Field]]", warnings: list[str]) -> pa.Field:
         """Return a column with a type for the values of all files that have it."""
         nullable = any(field.nullable for _, field in fields)
-        if len({family_of(kind) for kind in {field.type for _, field in fields}} - {Family.NULL}) > 1:
+        kinds = {field.type for _, field in fields}
+        if any(len(set(map(family, kinds)) - {Family.NULL}) > 1 for family in (family_of, item_family_of)):
             # Writers guess the type of a column without values: pandas takes double, and DuckDB int32.
             fields = [(file, field) for file, field in fields if self._has_values(file, field.name)] or fields[:1]
         merged, is_mixed = fields[0][1].with_name(name).with_nullable(nullable), False

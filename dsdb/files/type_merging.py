@@ -83,6 +83,11 @@ def family_of(kind: pa.DataType) -> Family:
     return next((family for matches, family in _TESTS if matches(kind)), Family.OTHER)
 
 
+def item_family_of(kind: pa.DataType) -> Family:
+    """Return the family of the items of a list, at any depth, or else of the type itself."""
+    return item_family_of(_plain(kind).value_type) if family_of(kind) is Family.LIST else family_of(kind)
+
+
 def _plain(kind: pa.DataType) -> pa.DataType:
     """Return the type of a dictionary's values, or that which stores UUIDs or JSON."""
     if pa.types.is_dictionary(kind):
