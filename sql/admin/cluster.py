@@ -211,6 +211,8 @@ class SplitPlan:
             keys += [self._rows.key_codec.encode_prefix(values, start) for start in self._rows.starts(values)]
         if statement.action == "UNSPLIT ALL":
             keys = [info.start_key for info in await cluster.ranges(self._rows.span) if info.start_key > self._rows.prefix]
+        # A split may wait for a large transaction, and a schema change would wait for this statement.
+        execution.release_catalog()
         try:
             await (cluster.split if statement.action == "SPLIT AT" else cluster.unsplit)(keys)
         except RefusedError as error:
