@@ -55,3 +55,5 @@ SELECT (-0.05)::decimal(2, 2) || '', [0.5::decimal(2, 2)]::text, 0.5::text
 SELECT 'abc' SIMILAR TO 'a.c', 'abc' NOT SIMILAR TO 'a'
 SELECT extract(dow FROM DATE '2026-03-01'), extract(weekday FROM DATE '2026-03-02'), extract('dayofweek' FROM DATE '2026-03-03')
 SELECT 3 AS n UNION SELECT 1 UNION SELECT 2 ORDER BY 1 LIMIT 2
+SELECT #1, #2, #3, #4 FROM (SELECT 1 AS x, 2 AS q) a FULL JOIN (SELECT 3 AS q, 4 AS y) b USING (q) ORDER BY 1
+SELECT #1, #2, #3, #4 FROM (SELECT 1 AS x, 2 AS q) a NATURAL RIGHT JOIN (SELECT 3 AS q, 4 AS y) b

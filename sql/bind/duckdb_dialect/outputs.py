@@ -28,7 +28,8 @@ def outputs_of(nodes: Sequence[exp.Expr], scope: Scope) -> list[Column]:
             test.set("this", exp.column("name"))
             found += _with_names(_star(inner.this, scope), "name", test, scope)
         elif isinstance(inner, exp.PositionalColumn) and inner.name.isdecimal():
-            column = only(stored_columns(scope.columns)[int(inner.name) - 1 : int(inner.name)], f"#{inner.name}")
+            counted = [each for each in stored_columns(scope.columns) if not each.is_merged]
+            column = only(counted[int(inner.name) - 1 : int(inner.name)], f"#{inner.name}")
             found.append(Column(alias or column.name, column.value))
         elif (columns := expanded(inner := _with_unpacked(inner, scope, alias), scope)) is not None:
             found += [Column(_expanded_name(alias, each.name, inner, scope), settled(each.value)) for each in columns]

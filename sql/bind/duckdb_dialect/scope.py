@@ -42,6 +42,7 @@ class Column(NamedTuple):
     """A named value.  is_hidden: only a name with its table finds it, because USING has merged it.
 
     is_virtual: `*` leaves it out, and other columns of its name hide it, as the `filename` of a file.
+    is_merged: USING has made it of two hidden columns, and positions such as `#2` count only those.
     """
 
     name: str
@@ -49,6 +50,7 @@ class Column(NamedTuple):
     table: str = ""
     is_hidden: bool = False
     is_virtual: bool = False
+    is_merged: bool = False
 
 
 class Query(NamedTuple):

@@ -171,7 +171,7 @@ def _joined_columns(side: str, left: Source, right: Source, pairs: dict[Column, 
             continue
         other = pairs[column]
         merged = other._replace(table="") if side == "RIGHT" else Column(column.name, called("coalesce", column.value, other.value))
-        columns += [merged, column._replace(is_hidden=True)]
+        columns += [merged._replace(is_merged=True), column._replace(is_hidden=True)]
     return columns + [each._replace(is_hidden=each.is_virtual or each in pairs.values()) for each in right.columns]
 
 
