@@ -32,7 +32,7 @@ _FORMS = (
     (rf"(\bFROM|\bJOIN|\bUSING|,) (VALUES {_ROW}(?: , {_ROW})*)", r"\1 ( \2 )"),
     (r"\bCROSS JOIN\b", "JOIN"),
     (r"\)(?= (?:[,)]|WHERE|GROUP|ORDER|LIMIT|JOIN|ON|FOR)|$)", ") AS a"),
-    (r"(\(|\)|\bAS|\bFOR|\bUNION|\bALL|\bINTERSECT|\bEXCEPT|\bINTO \S+) FROM\b", r"\1 SELECT * FROM"),
+    (r"(\(|\)|\bAS|\bFOR|\bUNION|\bALL|\bINTERSECT|\bEXCEPT|\bINTO \S+(?: \. \S+)*) FROM\b", r"\1 SELECT * FROM"),
     (r"\bFETCH( FIRST| NEXT)?( \d+| \([^()]*\))?( ROWS?)?( ONLY| WITH TIES)?", "LIMIT 1"),
     (r"\bINSERT (?!INTO)", "INSERT INTO "),
     (r"\bVALUES ([^( ]+|\( \))", "VALUES ( 1 )"),

@@ -104,7 +104,9 @@ async def _compare(text: str, theirs: Theirs, ours: Ours, counts: Counter[str], 
         return [f"internal error: {text}\n    {found.message}"]
     # PostgreSQL finds a wrong option only when the statement runs, and has its object, and so with an assignment without a value.
     has_checked = (runs and not re.search("IF EXISTS|= ;", text)) or found.message.startswith("syntax error")
-    if found.sqlstate == SYNTAX and not expected.sqlstate and has_checked:
+    # Of an unknown attribute PostgreSQL only warns, and dsdb refuses what it would have to ignore.
+    is_unknown_attribute = re.fullmatch(r'(aggregate|operator) attribute "\w+" not recognized', found.message)
+    if found.sqlstate == SYNTAX and not expected.sqlstate and has_checked and not is_unknown_attribute:
         return [f"valid, but refused: {text}\n    {found.message}"]
     if expected.sqlstate == SYNTAX and not found.sqlstate:
         is_listed = any(ask(each).sqlstate != SYNTAX for each in in_postgres_forms(text))
