@@ -2,7 +2,7 @@
 
     # needs: polars psycopg[binary]    PyPI, by uv, into the script's own environment
     # npm: pg-boss@10                  into that environment too; the runner links them into the working directory
-    # conda: gitea                     conda-forge, by micromamba, into a temporary folder
+    # conda: gitea                     conda-forge, by micromamba, into a temporary folder; with `python=…`, the environment uses that
     # apt: ruby ruby-pg                Debian, for the whole machine, which takes root
 
 A script must have the first line, and a product any of them.
@@ -42,7 +42,8 @@ def install(script: Path, environment: Path, conda: Path) -> None:
     if names := packages.get("needs"):
         uv = [sys.executable, "-m", "uv", "--quiet"]
         if not (environment / "bin" / "python").exists():
-            subprocess.run([*uv, "venv", "--python", sys.executable, environment], check=True)
+            python = conda / "bin" / "python" if any(name.startswith("python=") for name in packages.get("conda", ())) else sys.executable
+            subprocess.run([*uv, "venv", "--clear", "--python", python, environment], check=True)
         _run([*uv, "pip", "install", "--compile-bytecode", "--python", environment / "bin" / "python"], names)
     if names := packages.get("npm"):
         # The scripts of some packages report each installation.

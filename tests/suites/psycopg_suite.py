@@ -12,6 +12,8 @@ from pathlib import Path
 from tests.suites.suite import Command, Server, Suite, pytest_arguments
 
 _DEBIAN_SOURCES = "deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} trixie main"
+_DEBIAN_VERSION = "3.2.6"
+"""That of the tests.  They run with the nearest release that has a wheel for Python 3.14."""
 _LEFT_OUT = (
     # These look up names of hosts.
     *("test_dns", "test_conninfo_attempts", "test_change_password"),
@@ -25,8 +27,8 @@ _MARKS = "not (mypy or timing or refcount or proxy or dns)"
 
 class Psycopg(Suite):
     name = "psycopg"
-    version = "3.2.6"
-    packages = (f"psycopg-binary=={version}", "pytest<8.4", "pytest-timeout", "anyio<4.10", "numpy<2.3", "tzdata")
+    version = "3.2.10"
+    packages = (f"psycopg-binary=={version}", "pytest<8.4", "pytest-timeout", "anyio<4.10", "numpy", "tzdata")
 
     def parts(self) -> Mapping[str, Sequence[str]]:
         files = sorted(f"tests/{path.name}" for path in self.source.glob("tests/test_*.py"))
@@ -49,4 +51,4 @@ class Psycopg(Suite):
             apt = ["apt-get", "-qq", *(f"-oDir::{name}={place}" for name, place in places.items())]
             subprocess.run([*apt, "update"], check=True)
             subprocess.run([*apt, "source", "--tar-only", "psycopg3"], cwd=folder, check=True)
-        return folder / f"psycopg3_{self.version}.orig.tar.xz"
+        return folder / f"psycopg3_{_DEBIAN_VERSION}.orig.tar.xz"

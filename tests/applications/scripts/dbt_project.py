@@ -1,4 +1,6 @@
 # needs: dbt-core<1.12 dbt-postgres
+# conda: python=3.13
+# dbt 1.11 does not start on Python 3.14, and a dependency of 1.12 downloads a program from outside PyPI when it is installed.
 """Seed, view, table, incremental models, materialized view, snapshot, tests and docs: built twice, with four threads."""
 
 import json
