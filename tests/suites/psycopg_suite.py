@@ -29,6 +29,8 @@ class Psycopg(Suite):
     name = "psycopg"
     version = "3.2.10"
     packages = (f"psycopg-binary=={version}", "pytest<8.4", "pytest-timeout", "anyio<4.10", "numpy", "tzdata")
+    # Their program has succeeded when its own timer kills it, if Python takes over 0.25 s to exit.
+    uncounted = tuple(f"tests.{file}.test_eintr[ITIMER_REAL-SIGALRM]" for file in ("test_concurrency", "test_concurrency_async"))
 
     def parts(self) -> Mapping[str, Sequence[str]]:
         files = sorted(f"tests/{path.name}" for path in self.source.glob("tests/test_*.py"))
