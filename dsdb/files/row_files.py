@@ -194,9 +194,12 @@ class _TypedTable:
         """Return a column with a type for the values of all files that have it."""
         nullable = any(field.nullable for _, field in fields)
         kinds = {field.type for _, field in fields}
-        if any(len(set(map(family, kinds)) - {Family.NULL}) > 1 for family in (family_of, item_family_of)):
+        if len(set(map(family_of, kinds)) - {Family.NULL}) > 1:
             # Writers guess the type of a column without values: pandas takes double, and DuckDB int32.
             fields = [(file, field) for file, field in fields if self._has_values(file, field.name)] or fields[:1]
+        elif len(set(map(item_family_of, kinds)) - {Family.NULL}) > 1:
+            # They also guess the items of lists.  The first file always counts, because programs of 0.6 get its type.
+            fields = [fields[0], *[(file, field) for file, field in fields[1:] if self._has_values(file, field.name)]]
         merged, is_mixed = fields[0][1].with_name(name).with_nullable(nullable), False
         for file, field in fields[1:]:
             if field.type == merged.type and field.metadata == merged.metadata:

@@ -309,7 +309,7 @@ def test_an_empty_file_is_named(db: Connection, suffix: str) -> None:
             db.execute(f"SELECT * FROM {source}")
 
 
-def test_a_list_without_values_does_not_decide_the_type_of_the_items(db: Connection) -> None:
+def test_a_later_list_without_values_does_not_decide_the_type_of_the_items(db: Connection) -> None:
     exact, guessed = pa.array([[Decimal("1234567890123456789.5")]]), pa.nulls(1, pa.list_(pa.float64()))
     for number, column in enumerate((exact, guessed)):
         with pa.ipc.new_file(f"{number}.arrow", pa.schema({"v": column.type})) as file:
@@ -317,3 +317,5 @@ def test_a_list_without_values_does_not_decide_the_type_of_the_items(db: Connect
     assert rows(db, "SELECT v::text FROM '*.arrow' ORDER BY 1") == [("{1234567890123456789.5}",), (None,)]
     parts(exact, guessed)
     assert rows(db, "SELECT v::text FROM '*.parquet' ORDER BY 1") == [("{1234567890123456789.5}",), (None,)]
+    parts(guessed, [[1]])
+    assert rows(db, "SELECT DISTINCT pg_typeof(v)::text FROM '*.parquet'") == [("double precision[]",)]
