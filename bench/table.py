@@ -68,7 +68,7 @@ class Figure(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     compared: str
     """Ratios to peers, or the goal."""
     commit: str
-    """The last one that had changed the product."""
+    """The last commit that changed the product before the measurement."""
     python: str
     cores: int
     step: str = ""

@@ -22,7 +22,7 @@ class Suite(NamedTuple):
     plain_columns: frozenset[str] = frozenset()
     """Decimals that dsdb stores as `numeric` without a precision, which DuckDB lacks."""
     descriptions: Mapping[str, str] = MappingProxyType({})
-    """Of the queries that have a figure of their own on one node."""
+    """Describes each query that has a figure of its own on one node."""
 
 
 def write_tables(sources: Mapping[str, str], directory: Path) -> None:

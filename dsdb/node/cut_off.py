@@ -2,7 +2,8 @@
 
     no connection to node B for LOST_S ─▶ ask other replicas of B's ranges who leads them ─▶ B does: cut off, until there is a connection
 
-That happens if no node relays, because several links are broken.
+That happens if no node relays, because several links are broken.  If the listed replicas name no leader, the watch asks all nodes to which
+it has a connection.
 
 Invariants:
 - A dead node or a lost quorum never counts, because clients would find no better node.  A replica names a leader only while that store asks
@@ -82,7 +83,7 @@ class CutOffWatch:
                 if self._peers.is_connected(node_id):
                     by_witness.setdefault(node_id, []).append(desc)
         leaders = await self._ask_for_leaders(by_witness)
-        # A leaseholder that is cut off cannot publish a change of its replicas, so other nodes may have them by now.
+        # A leaseholder that is cut off cannot publish a change of its replicas, so the listed ones may have moved to other nodes.
         named = {desc.range_id for _, desc in leaders}
         if unknown := [desc for desc in ranges if desc.range_id not in named and len(desc.voters) > 1]:
             leaders += await self._ask_for_leaders(dict.fromkeys(self._peers.connected_nodes(), unknown))

@@ -13,7 +13,7 @@ from tests.suites.suite import Command, Server, Suite, pytest_arguments
 
 _DEBIAN_SOURCES = "deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {mirror} trixie main"
 _DEBIAN_VERSION = "3.2.6"
-"""That of the tests.  They run with the nearest release that has a wheel for Python 3.14."""
+"""The version of the tests.  They run with the nearest release that has a wheel for Python 3.14."""
 _LEFT_OUT = (
     # These look up names of hosts.
     *("test_dns", "test_conninfo_attempts", "test_change_password"),
@@ -29,7 +29,7 @@ class Psycopg(Suite):
     name = "psycopg"
     version = "3.2.10"
     packages = (f"psycopg-binary=={version}", "pytest<8.4", "pytest-timeout", "anyio<4.10", "numpy", "tzdata")
-    # Their program has succeeded when its own timer kills it, if Python takes over 0.25 s to exit.
+    # These start a timer, which kills their program if Python takes over 0.25 s to exit.
     uncounted = tuple(f"tests.{file}.test_eintr[ITIMER_REAL-SIGALRM]" for file in ("test_concurrency", "test_concurrency_async"))
 
     def parts(self) -> Mapping[str, Sequence[str]]:
