@@ -185,8 +185,8 @@ def main(sides: Sequence[str], **options: Any) -> None:
         raise click.ClickException(str(error)) from error
     ours = [(load, times, outcome) for (load, times), outcome in found.pop("dsdb", {}).items()]
     for load, times, outcome in ours if plan == Plan() and "postgres" in found else ():
-        name = f"commits in time ÷ capacity, when clients offer {times} times the capacity"
-        keep(name, f"{outcome.share:.2f}", f"PostgreSQL {found['postgres'][load, times].share:.2f}")
+        name = f"{plan.connections} connections offer {times} times the capacity"
+        keep(name, f"{outcome.share:.2f} of the capacity commits in time", f"{found['postgres'][load, times].share:.2f} with PostgreSQL")
     if missed := [f"{load} at {times} times" for load, times, outcome in ours if is_missed(times, outcome, plan.gives_up)]:
         raise click.ClickException(f"a goal is missed: {', '.join(missed)}")
 
