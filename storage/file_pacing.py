@@ -43,8 +43,12 @@ def begin_writing(file: IO[bytes], begin: int, end: int) -> None:
 def write_temporary(file: IO[bytes], data: bytes) -> None:
     """Write to a temporary file, and hand each completed step of a large one to the disk.  Raises OSError."""
     begin = file.tell()
-    end = begin + file.write(data)
-    begin_writing(file, max(begin - begin % STEP_BYTES_MIN, SMALL_BYTES_MAX), end - end % STEP_BYTES_MIN)
+    begin_writing_steps(file, begin, begin + file.write(data), SMALL_BYTES_MAX)
+
+
+def begin_writing_steps(file: IO[bytes], begin: int, end: int, spared_bytes: int) -> None:
+    """Hand the steps that a write has completed to the disk, but for the file's first bytes."""
+    begin_writing(file, max(begin - begin % STEP_BYTES_MIN, spared_bytes), end - end % STEP_BYTES_MIN)
 
 
 class DeletedFiles:

@@ -38,6 +38,8 @@ from dsdb.storage.batch_sizes import cut_all
 with deferrable_imports():
     import pyarrow.compute as pc
 
+    from dsdb.sql.duckdb.runtime.spilled_rows import read_batches
+
 CHECK_S = 5.0
 """Interval at which a node asks gateways whether they still need its rows."""
 JOINED_ROWS, JOINED_BYTES, JOINED_BATCHES = 49_152, 1 << 20, 16
@@ -156,9 +158,10 @@ class KeptRows:
             batches = _of_buckets(batches, await self._buckets(request, part.sql, table), part)
         elif isinstance(part, Interval):
             batches = (batch.filter(_in_interval(batch.column(part.column), part)) for batch in batches)
-        for batch in joined_batches(batches, table.schema):
-            yield batch
-            await turn()
+        async with aclosing(read_batches(table, joined_batches(batches, table.schema))) as joined:
+            async for batch in joined:
+                yield batch
+                await turn()
 
     async def _buckets(self, request: FetchRequest, sql: str, table: pa.Table) -> pa.ChunkedArray:
         kept = self._find(request)

@@ -44,6 +44,7 @@ with deferrable_imports():
 
     from dsdb.sql.duckdb.runtime.call_counts import CallCounts
     from dsdb.sql.duckdb.runtime.column_calls import with_calls
+    from dsdb.sql.duckdb.runtime.spilled_rows import read_batches, run_in_thread_if_spilled
     from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, filtered_rows, transfer_keys, with_key_bounds
     from dsdb.sql.execute.duckdb_queries.scaled_scans import scaled_stage
 
@@ -121,12 +122,7 @@ class TaskRunner:
             raise KvError(Unavailable(f"node {self.node_id} has DuckDB {duckdb_version()}, and the gateway {request.duckdb_version}"))
         stage, task = request.stage, _Task(self, request)
         table = await task.run()
-        size_bytes, sample = table.nbytes, None
-        if stage.sampled is not None:
-            places = range(0, len(table), len(table) // SAMPLED_VALUES + 1)
-            # `take` would first copy all batches of the column into one, even from a file.
-            column = table.select([stage.sampled])
-            sample = encode_rows(pa.concat_tables([column.slice(at, 1) for at in places or [0]]).combine_chunks())
+        size_bytes, sample = await run_in_thread_if_spilled([table], lambda: (table.nbytes, _sample(table, stage.sampled)))
         reply = TaskReply(task.counts(len(table)), size_bytes, task.scans, sample=sample)
         if size_bytes <= RETURNED_BYTES_MAX:
             return msgspec.structs.replace(reply, rows=encode_rows(table))
@@ -349,10 +345,20 @@ class _Task:
         self.scans[leaf] = self.scans.get(leaf, FragmentCounts()).plus(counts)
 
 
+def _sample(table: pa.Table, name: str | None) -> bytes | None:
+    """Return evenly spaced values of a column, if there is one."""
+    if name is None:
+        return None
+    column, places = table.select([name]), range(0, len(table), len(table) // SAMPLED_VALUES + 1)
+    # `take` would first copy all batches of the column into one, even from a file.
+    return encode_rows(pa.concat_tables([column.slice(at, 1) for at in places or [0]]).combine_chunks())
+
+
 async def _add_all(rows: pa.Table, result: SpoolPart, schema: pa.Schema) -> None:
-    for batch in joined_batches(rows.select(schema.names).to_batches(), schema):
-        await result.add(batch)
-        await turn()
+    async with aclosing(read_batches(rows, joined_batches(rows.select(schema.names).to_batches(), schema))) as batches:
+        async for batch in batches:
+            await result.add(batch)
+            await turn()
 
 
 def _smaller_intervals(inputs: Sequence[TaskInput]) -> list[tuple[int, int]]:

@@ -186,8 +186,10 @@ class Strategist(msgspec.Struct, frozen=True):
             least = Thresholds(0, 0) if is_forced else Thresholds()
             request = GraphRequest(printed, calls, self.parameters, known, workers, self.memory_bytes, least, is_narrow, self.statistics_of)
             memo.planned, memo.planned_for = await run_in_thread(plan_graph, request), wanted
+        if (planned := memo.planned) is None or (planned.only_relays and not is_forced):
+            return None
         must_reduce = (is_local or len(workers.nodes) == 1) and not is_forced
-        if (planned := memo.planned) is None or (must_reduce and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read)):
+        if must_reduce and planned.gathered_rows > GATHERED_SHARE_MAX * sum(read):
             return None
         printed = msgspec.structs.replace(plan, gateway=planned.gateway, leaves=(), edges=(), texts={}, memos={})
         return RunGraph(plan=plan, graph=planned.graph, workers=workers, printed=printed)

@@ -12,7 +12,9 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 from typing import IO
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
+
+import pyarrow as pa
 
 LOOK_S = 0.01
 RESIDENT_BYTES_MAX = 16 << 20
@@ -20,7 +22,8 @@ RESIDENT_BYTES_MAX = 16 << 20
 _PAGES_FILE = Path("/proc/self/statm")
 
 _changed = threading.Condition()
-_mappings: WeakSet[mmap.mmap] = WeakSet()
+_mappings: WeakKeyDictionary[mmap.mmap, range] = WeakKeyDictionary()
+"""The addresses of each large mapping."""
 _watcher: threading.Thread | None = None
 _least_bytes = 0
 """The least size of the resident pages of files since they were last dropped."""
@@ -29,15 +32,26 @@ _least_bytes = 0
 def mapped(file: IO[bytes]) -> mmap.mmap:
     """Map a file that is not empty, for reading.  The mapping outlives the file's name and handle.  Raises OSError."""
     global _watcher, _least_bytes
-    mapping = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+    mapping = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ, trackfd=False)
     if len(mapping) > RESIDENT_BYTES_MAX and (resident := _resident_bytes()):
+        address = pa.py_buffer(mapping).address
         with _changed:
-            _mappings.add(mapping)
+            _mappings[mapping] = range(address, address + len(mapping))
             if _watcher is None or not _watcher.is_alive():
                 _least_bytes = resident
                 _watcher = threading.Thread(target=_watch, name="dsdb-mapped-files", daemon=True)
                 _watcher.start()
     return mapping
+
+
+def has_mappings() -> bool:
+    """Tell whether any large file is mapped."""
+    return bool(_mappings)
+
+
+def is_mapped(address: int) -> bool:
+    """Tell whether an address lies in a large file."""
+    return any(address in addresses for addresses in _mappings.copy().values())
 
 
 def limit_resident_pages() -> None:

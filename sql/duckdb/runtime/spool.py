@@ -6,6 +6,7 @@ Invariants:
 - Batches keep their order.
 - The memory of a table's rows belongs to the session's budget until they move to the file, or the spool and its tables are forgotten.
 - The file of a finished table has no name.  It disappears with the last reference to its rows.
+- A thread frees a large file, which can take seconds.
 
 Not here: files that DuckDB itself writes for its hash tables and sorts (`query_runner`).
 """
@@ -13,6 +14,7 @@ Not here: files that DuckDB itself writes for its hash tables and sorts (`query_
 import contextlib
 import os
 import tempfile
+import weakref
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -22,6 +24,7 @@ import trio
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import DiskFullError
 from dsdb.sql.resources.memory_budget import Holding, tied
+from dsdb.storage.file_pacing import begin_writing_steps, close_temporary
 
 with deferrable_imports():
     from dsdb.sql.resources.mapped_files import limit_resident_pages, mapped
@@ -29,6 +32,8 @@ with deferrable_imports():
 
 SPARE = 1 / 8
 """The share of its memory by which a session can still grow when a spool has taken all that it may."""
+UNPACED_BYTES = 256 << 20
+"""A smaller file is usually gone before the kernel writes it.  A larger one goes to the disk in steps, as a burst would stall all syncs."""
 
 
 class Spool:
@@ -75,15 +80,13 @@ class SpoolPart:
         self._spool = spool
         self._schema = schema
         self._batches: list[pa.RecordBatch] = []
-        self._path: str | None = None
-        self._file: pa.OSFile | None = None
-        self._writer: pa.RecordBatchStreamWriter | None = None
+        self._file: _RowFile | None = None
         self._writing = trio.Lock()
         """The parts of an exchange add their batches concurrently."""
 
     async def add(self, batch: pa.RecordBatch) -> None:
         """Add a batch.  A file is written in a worker thread.  Raises DiskFullError."""
-        if self._spool.take(batch.nbytes, in_memory=self._writer is None and not self._writing.locked()):
+        if self._spool.take(batch.nbytes, in_memory=self._file is None and not self._writing.locked()):
             self._batches.append(batch)
         else:
             async with self._writing:
@@ -92,7 +95,7 @@ class SpoolPart:
 
     def add_sync(self, batch: pa.RecordBatch) -> None:
         """Do the same as `add` in the present thread."""
-        if self._spool.take(batch.nbytes, in_memory=self._writer is None):
+        if self._spool.take(batch.nbytes, in_memory=self._file is None):
             self._batches.append(batch)
         else:
             self._write(batch)
@@ -104,20 +107,14 @@ class SpoolPart:
 
     async def finish(self) -> pa.Table:
         """Do the same as `table`; for a file in a worker thread, because that reads the head of each batch."""
-        return self.table() if self._path is None else await trio.to_thread.run_sync(self.table)
+        return self.table() if self._file is None else await trio.to_thread.run_sync(self.table)
 
     def table(self) -> pa.Table:
         """Return all rows.  If they are in a file, no batch can be added afterwards.  Raises DiskFullError."""
         batches = self._batches
-        if self._path is not None:
-            self._end_file()
+        if self._file is not None:
             try:
-                with open(self._path, "rb") as file, pa.ipc.open_stream(pa.py_buffer(mapped(file))) as reader:
-                    batches = []
-                    for batch in reader:
-                        batches.append(batch)
-                        # The system maps many pages around the head of each batch, faster than the thread drops them.
-                        limit_resident_pages()
+                batches = self._file.read()
             except OSError as error:
                 raise _disk_error(error) from error
             self.close()
@@ -125,35 +122,63 @@ class SpoolPart:
 
     def close(self) -> None:
         """Delete the file, if there is one.  Tables that were returned stay readable."""
-        if self._path is not None:
-            path, self._path = self._path, None
-            with contextlib.suppress(DiskFullError):
-                self._end_file()
-            os.unlink(path)
-
-    def _end_file(self) -> None:
-        try:
-            if self._writer is not None:
-                self._writer.close()
-            if self._file is not None:
-                self._file.close()
-        except OSError as error:
-            raise _disk_error(error) from error
-        finally:
-            self._writer = self._file = None
+        if self._file is not None:
+            file, self._file = self._file, None
+            file.delete()
 
     def _write(self, batch: pa.RecordBatch) -> None:
         try:
-            if self._writer is None:
-                handle, self._path = tempfile.mkstemp(prefix="rows-", dir=self._spool.directory)
-                os.close(handle)
-                self._file = pa.OSFile(self._path, "wb")
-                self._writer = pa.ipc.new_stream(self._file, self._schema)
+            if self._file is None:
+                self._file = _RowFile(self._spool.directory, self._schema)
                 for earlier in self._batches:
-                    self._writer.write_batch(earlier)
-            self._writer.write_batch(batch)
+                    self._file.write(earlier)
+            self._file.write(batch)
         except OSError as error:
             raise _disk_error(error) from error
+
+
+class _RowFile:
+    """An Arrow stream in a temporary file.  Its methods raise OSError."""
+
+    def __init__(self, directory: Path, schema: pa.Schema) -> None:
+        self._file = tempfile.NamedTemporaryFile(prefix="rows-", dir=directory, delete=False)  # noqa: SIM115  # see `delete`
+        self._is_mapped = False
+        try:
+            # It writes without the GIL.  With "wb", ext4 would take the file for a replaced one, and flush it when it is closed.
+            self._sink = pa.OSFile(self._file.name, "ab")
+        except OSError:
+            os.unlink(self._file.name)
+            self._file.close()
+            raise
+        self._writer = pa.ipc.new_stream(self._sink, schema)
+
+    def write(self, batch: pa.RecordBatch) -> None:
+        begin = self._sink.tell()
+        self._writer.write_batch(batch)
+        begin_writing_steps(self._file, begin, self._sink.tell(), UNPACED_BYTES)
+
+    def read(self) -> list[pa.RecordBatch]:
+        """End the stream, and return its batches.  They keep the file open."""
+        self._writer.close()
+        self._sink.close()
+        mapping, batches = mapped(self._file), []
+        self._is_mapped = True
+        # At the exit of the process, other threads may still read the rows.
+        weakref.finalize(mapping, close_temporary, self._file).atexit = False
+        with pa.ipc.open_stream(pa.py_buffer(mapping)) as reader:
+            for batch in reader:
+                batches.append(batch)
+                # The system maps many pages around the head of each batch, faster than the thread drops them.
+                limit_resident_pages()
+        return batches
+
+    def delete(self) -> None:
+        """Delete the file's name.  Its space is freed once no batch of it is left."""
+        with contextlib.suppress(OSError):  # nobody needs the rows
+            self._sink.close()
+        os.unlink(self._file.name)
+        if not self._is_mapped:
+            close_temporary(self._file)
 
 
 def _disk_error(error: OSError) -> DiskFullError:

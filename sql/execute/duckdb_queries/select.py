@@ -31,6 +31,7 @@ from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.runtime.call_counts import CallCounts
 from dsdb.sql.duckdb.runtime.column_calls import with_calls
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner, mean_lengths
+from dsdb.sql.duckdb.runtime.spilled_rows import read_batches, run_in_thread_if_spilled
 from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.duckdb_queries.leaves import Gathering
 from dsdb.sql.execute.duckdb_queries.local_scans import read_scans
@@ -211,7 +212,7 @@ class QueryRun(msgspec.Struct, eq=False):
             found = await self._run_query(strategy, inputs, encoded)
         report.strategy, report.engine_s, report.python_calls = strategy, time.perf_counter() - begun, calls.totals()
         report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
-        report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
+        report.gathered_bytes = await run_in_thread_if_spilled(inputs.values(), lambda: sum(rows.nbytes for rows in inputs.values()))
         return found
 
     async def _run_query(
@@ -222,7 +223,7 @@ class QueryRun(msgspec.Struct, eq=False):
         printed = (
             partial(local_sql, scanned=encoded.tables, selected=SELECTED) if isinstance(strategy, RunLocally) else partial(gateway_sql)
         )
-        candidates = _maybe_long(inputs, self.duckdb.long_bytes_max)
+        candidates = await run_in_thread_if_spilled(inputs.values(), partial(_maybe_long, inputs, self.duckdb.long_bytes_max))
         texts = _late_texts(strategy.plan, inputs, self.statistics_of) if isinstance(strategy, RunLocally) else []
         if not candidates and not texts:
             return await _run(self.duckdb, partial(printed, plan, self.parameters, encoded=tuple(encoded.texts)), inputs), None
@@ -313,10 +314,9 @@ def _given_rows(use: GivenInput, given: GivenTable) -> pa.Table:
     return pa.Table.from_arrays([table.column(at) for _, at in use.columns], [name for name, _ in use.columns])
 
 
-async def batches_of(table: pa.Table) -> AsyncIterator[pa.RecordBatch]:
-    """Yield the rows of a table as a result's batches."""
-    for batch in cut_all(table.to_batches(), rows_max=STREAMED_BATCH_ROWS):
-        yield batch
+def batches_of(table: pa.Table) -> AsyncIterator[pa.RecordBatch]:
+    """Return the rows of a table as a result's batches."""
+    return read_batches(table, cut_all(table.to_batches(), rows_max=STREAMED_BATCH_ROWS))
 
 
 async def _encode_groups(plan: SelectPlan, scanned: Mapping[str, pa.Table]) -> EncodedScans:

@@ -17,7 +17,7 @@ from dsdb.sql.duckdb.large_values import large_values_in_text
 from dsdb.sql.duckdb.printer import duckdb_sql
 from dsdb.sql.ir.relational import Derived, Item, Output, Query, Select, TableInput, filler
 from dsdb.sql.ir.rewriting import column_names, substitute_parameters, with_names
-from dsdb.sql.ir.scalars import Scalar, SortKey
+from dsdb.sql.ir.scalars import Scalar, SortKey, column_of
 from dsdb.sql.plan.duckdb_plans.select import LeafPlan
 from dsdb.sql.plan.exchanges.distribution import DIVIDED, EVERYWHERE, ONE_NODE, Distribution, Place, Rows, hashed_by
 from dsdb.sql.plan.exchanges.sizes import Sizes
@@ -136,6 +136,13 @@ class StageBuilder:
     def leaf_of(self, item: Item) -> str | None:
         """Return the leaf whose divided scan an item is."""
         return item.name if isinstance(item, TableInput) and item.name in self._leaves else None
+
+    def is_plain_scan(self, item: Item) -> bool:
+        """Tell whether an item has just some columns of a leaf's rows."""
+        if isinstance(item, Derived) and isinstance(query := item.query, Select) and query.first is not None:
+            only_selects = query.is_plain and not query.joins and query.where is None and all(map(column_of, query.values))
+            return only_selects and self.is_plain_scan(query.first)
+        return self.leaf_of(item) is not None
 
     # ---- Exchanges ----
 

@@ -76,6 +76,8 @@ class PlannedGraph(NamedTuple):
     graph: StageGraph
     gateway: Query
     gathered_rows: float
+    only_relays: bool
+    """Its tasks would only write the rows of tables to files, for the gateway to fetch.  Leaves can send them as they come."""
 
 
 def plan_graph(request: GraphRequest) -> PlannedGraph | None:
@@ -101,9 +103,11 @@ def plan_graph(request: GraphRequest) -> PlannedGraph | None:
     results = tuple(map(printer.exchange, dict.fromkeys(_input_names(gateway))))
     divided = {scan.leaf for stage in printer.stages.values() for scan in stage.scans if scan.is_divided}
     samples = {leaf: request.known[leaf].key_sample() for leaf in sorted(divided)}
-    return PlannedGraph(
-        StageGraph(tuple(printer.stages.values()), results, samples, is_forced=not any(request.least)), gateway, builder.gathered_rows
-    )
+    graph = StageGraph(tuple(printer.stages.values()), results, samples, is_forced=not any(request.least))
+    given = [builder.stages[name].rows for name in printer.stages]
+    only_scans = all(builder.is_plain_scan(rows.item) for rows in given) and not any(stage.key_inputs for stage in graph.stages)
+    given_bytes = sum(rows.size * sizes.width_bytes(rows.columns) for rows in given)
+    return PlannedGraph(graph, gateway, builder.gathered_rows, only_relays=only_scans and given_bytes > request.memory_bytes)
 
 
 def _given_columns(plan: SelectPlan, used: set[str]) -> dict[str, tuple[str, ...]]:

@@ -1,8 +1,10 @@
 """A spool returns batches in their order, from memory or from a file, and removes its file at the end."""
 
+import os
 import shutil
 from pathlib import Path
 from types import SimpleNamespace
+from typing import IO
 
 import pyarrow as pa
 import pytest
@@ -12,6 +14,7 @@ from hypothesis import strategies as st
 
 from dsdb.sql.duckdb.runtime.spool import Spool
 from dsdb.sql.errors import DiskFullError
+from dsdb.storage import file_pacing
 
 SCHEMA = pa.schema([("n", pa.int64()), ("text", pa.string())])
 
@@ -84,3 +87,32 @@ def test_opening_a_file_limits_its_resident_pages_after_each_batch(tmp_path: Pat
         for number in range(5):
             part.add_sync(batch([number]))
         assert len(part.table()) == len(looks) == 5
+
+
+def test_a_large_file_goes_to_the_disk_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = []
+    monkeypatch.setattr("dsdb.sql.duckdb.runtime.spool.UNPACED_BYTES", 3_000)
+    monkeypatch.setattr(file_pacing, "STEP_BYTES_MIN", 1_000)
+    monkeypatch.setattr(file_pacing, "_sync_file_range", lambda _, begin, size, __: steps.append((begin.value, size.value)))
+    with Spool(tmp_path, 0).part(SCHEMA) as part:
+        for number in range(100):
+            part.add_sync(batch([number]))
+        [file] = tmp_path.iterdir()
+        assert steps == [(begin, 1_000) for begin in range(3_000, file.stat().st_size - 999, 1_000)] != []
+
+
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_a_thread_frees_the_file_when_nothing_reads_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_finished: bool) -> None:
+    handed: list[IO[bytes]] = []
+    monkeypatch.setattr("dsdb.sql.duckdb.runtime.spool.close_temporary", handed.append)
+    with Spool(tmp_path, 0).part(SCHEMA) as part:
+        part.add_sync(batch([1, 2]))
+        texts = part.table().column("text") if is_finished else None
+    if texts is not None:
+        assert not handed
+        assert texts.to_pylist() == ["t1", "t2"]
+    del texts
+    with handed.pop() as file:
+        status = os.fstat(file.fileno())
+    assert status.st_size > 0
+    assert (status.st_nlink, handed) == (0, [])
