@@ -52,7 +52,7 @@ class FetchedRows(HoldableBatches):
         with self._spool().part(self._schema) as part:
             while self.count < total and not self.rest.is_over:
                 await part.add(self._batch_of(await self.rest.take(min(total - self.count, PART_ROWS), execution)))
-            self._table = part.table()
+            self._table = await part.finish()
         self._kept += self._table.to_batches()
 
     def _batch_of(self, rows: Sequence[Row]) -> pa.RecordBatch:

@@ -120,7 +120,7 @@ class _FieldRemoval:
                         arrays.append(datums_to_arrow(layout_column(0, column.type), values))
                     await part.add(pa.RecordBatch.from_arrays(arrays, schema=schema))
                     await pause(piece)
-            converted = part.table()
+            converted = await part.finish()
         await load.fill(converted, columns, execution, are_new=False)
 
     def _converted(self, value: Any, old: SqlType, new: SqlType) -> Any:

@@ -211,7 +211,7 @@ class NumberedValues:
                 for _ in range(column.num_chunks):
                     some = await evaluate_in_thread(numbers.__next__)
                     await part.add(pa.record_batch({name: pa.array(some, mask=some == _NULL)}))
-                self.inputs[owner] = self.inputs[owner].append_column(name, part.table().column(0))
+                self.inputs[owner] = self.inputs[owner].append_column(name, (await part.finish()).column(0))
         self.places |= dict.fromkeys(passed.places, values)
         return True
 
@@ -240,7 +240,7 @@ class NumberedValues:
         with self._spool.part(schema) as part:
             async for batch in self.batches(result.combine_chunks() if is_small else result, schema):
                 await part.add(batch)
-            return part.table()
+            return await part.finish()
 
 
 async def _planned[T](plan: SelectPlan, key: str, make: Callable[[list[str]], T], names: list[str]) -> T:

@@ -57,7 +57,7 @@ class ChangeInputs:
             async with aclosing(self.batches(use)) as batches:  # type: ignore[type-var]
                 async for batch in batches:
                     await part.add(pa.record_batch([batch.column(position) for _, position in use.columns], names=names))
-            return part.table()
+            return await part.finish()
 
     async def _check_readable(self, use: ChangesInput, after: Timestamp, until: Timestamp) -> list[tuple[int, ColumnDescriptor]]:
         """Check that the present version of a table can read its rows between two moments.  Raises ObjectNotInStateError.

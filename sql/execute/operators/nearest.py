@@ -138,7 +138,7 @@ class _NearestScan:
                         vectors, rows = query.vectors(batch.column(self._position)), np.arange(batch.num_rows)
                         distances += [query.distances([(vectors, rows[some])]) for some in slices(len(rows), vectors.dimensions)]
                         await part.add(batch)
-            return part.table().to_batches(), np.concatenate(distances)
+            return (await part.finish()).to_batches(), np.concatenate(distances)
 
     def _new_rows(self, batches: list[pa.RecordBatch], chosen: Positions, given: set[bytes]) -> list[Row]:
         """Return those of the rows at some positions that were not given yet, and note their keys."""

@@ -192,7 +192,7 @@ class RemovedJoin:
             with spool.part(joined.schema) as part:
                 for rows in joined.to_batches():
                     await part.add(rows)
-                parts.append(part.table())
+                parts.append(await part.finish())
 
         size = BufferSize(min(JOINED_BYTES, 2 * services.duckdb.long_bytes_max), times=2)
         async with aclosing(services.runner.run(LeafStage(scan=scan), self._execution.txn)) as batches:  # type: ignore[type-var]

@@ -98,7 +98,7 @@ class Spooled:
         """Write all rows."""
         for write in sorted(self._kept, key=self._turns.__getitem__):
             part, pieces = self._kept[write]
-            table = part.table()
+            table = await part.finish()
             for table_id in sorted(pieces):
                 await write(table_id, pa.concat_tables([table[piece] for piece in pieces[table_id]]), writing)
 
