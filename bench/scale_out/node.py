@@ -15,8 +15,7 @@ import trio
 
 from bench.scale_out.counts import counting
 from bench.scale_out.orders import ORDER_S, ORDERS
-from dsdb.cli.main import allocator_settings
-from dsdb.cli.main import main as dsdb_main
+from dsdb.cli import main as command_line
 from dsdb.cli.processes import NodeProcess
 from dsdb.node.node import Node
 
@@ -25,7 +24,8 @@ _ANSWER = "answer to the benchmark: "
 
 def launcher(module: str = "bench.scale_out.node") -> tuple[str, ...]:
     """Return the start of a node's command line.  The module imports Arrow before `dsdb start` could set its allocator up."""
-    return "env", *[f"{name}={value}" for name, value in allocator_settings().items()], sys.executable, "-m", module
+    settings = getattr(command_line, "allocator_settings", dict)()  # an older commit of `--against` has none
+    return "env", *[f"{name}={value}" for name, value in settings.items()], sys.executable, "-m", module
 
 
 def url_of(node: NodeProcess) -> str:
@@ -76,7 +76,7 @@ def main(orders: Mapping[str, Callable[..., Awaitable[None]]] = ORDERS, more_cou
 
     with counting() as read, patch.object(Node, "run", run_with_handler):
         signal.signal(signal.SIGUSR1, lambda *_: _answer({**read(), **more_counts()}))
-        dsdb_main(prog_name="dsdb", args=sys.argv[1:])
+        command_line.main(prog_name="dsdb", args=sys.argv[1:])
 
 
 if __name__ == "__main__":
