@@ -275,7 +275,7 @@ class Scanner:
             if chunk is None:
                 return
             if chunk.batch is not None:
-                can_restart = self._search is None and isinstance(chunk.batch, pa.RecordBatch) and chunk.end > rest.start
+                can_restart = self._search is None and chunk.end > rest.start
             if chunk.end > rest.start:
                 rest, loaded, misses, counted = Span(chunk.end, rest.end), set(), 0, (tally.read, tally.pruned)
             yield chunk

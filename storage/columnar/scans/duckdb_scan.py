@@ -12,9 +12,11 @@ of the rows, and then may build a hash join on the wrong side.
 Invariants:
 - The selected rows are those of `merge.scan`, in any order.
 - A cached table has exactly the rows that a new merge would return (`column_cache.Cover`).
+- A table has at most TABLE_BYTES_MAX bytes that the cache lacked, and those of one more region.  The size of a range is no such limit,
+  because it counts compressed bytes.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import NamedTuple
@@ -58,6 +60,8 @@ DECODED_ROWS = 4096
 """Approximate number of rows over blocks that are decoded together.  Each call costs some 0.4 ms for any number of rows."""
 DECODED_REGIONS = 64
 """Regions whose rows are decoded together, at most."""
+TABLE_BYTES_MAX = 32 << 20
+"""Decoded bytes after which a table ends before its span.  The next scan finds these blocks in the cache, if it is large enough."""
 DECODED_COLUMNS_MAX = 32
 """If a table has up to this number of columns, the second scan with other columns decodes all of them."""
 
@@ -89,23 +93,12 @@ class SpanColumn(NamedTuple):
 
 
 def scan_tables(blocks: Blocks, request: Request, columns: Columns, *, at_once_max: int = REGIONS_AT_ONCE_MAX) -> Iterator[Step]:
-    """Read columns, named by `field_name`, of the rows of a span.  The last steps have tables; earlier ones report the bytes made so far.
+    """Read columns, named by `field_name`, of the rows of a span.  Each step reports its new bytes, and few have tables.
 
     Raises IntentsFoundError, after tables of the rows before the first such intent.  Raises CorruptionError.
     """
-    ends: list[Step] = []
-    try:
-        for span in _cacheable_parts(blocks, request):
-            part = request._replace(span=span, writes=cut_layer(request.writes, *span))
-            for step in _scan_span(blocks, part, columns, at_once_max):
-                if step.end > span.start:
-                    ends.append(step)
-                else:
-                    yield step._replace(end=request.span.start)
-    except IntentsFoundError:
-        yield from ends
-        raise
-    yield from ends
+    for span in _cacheable_parts(blocks, request):
+        yield from _scan_span(blocks, request._replace(span=span, writes=cut_layer(request.writes, *span)), columns, at_once_max)
 
 
 def _cacheable_parts(blocks: Blocks, request: Request) -> list[Span]:
@@ -123,7 +116,7 @@ def _cacheable_parts(blocks: Blocks, request: Request) -> list[Span]:
 
 
 def _scan_span(blocks: Blocks, request: Request, columns: Columns, at_once_max: int) -> Iterator[Step]:
-    """Do as `scan_tables`, with one table."""
+    """Do as `scan_tables`, with one table unless it would be too large."""
     begin, conflict = request.span.start, None
     rows = _cached_rows(blocks, request)
     if rows is None and request.bounds and _has_cached_regions(blocks, request):
@@ -142,10 +135,7 @@ def _scan_span(blocks: Blocks, request: Request, columns: Columns, at_once_max: 
         rows = _combine(blocks, request, found, seen, is_whole=conflict is None)
     end = request.span.end if conflict is None else found[-1].end if found else begin
     if rows.regions:
-        builder = _TableBuilder(blocks, rows, columns)
-        for size_bytes in builder.build_missing(request):
-            yield Step(None, begin, size_bytes)
-        yield Step(builder.table(), end, builder.cached_bytes)
+        yield from _TableBuilder(blocks, request, rows, columns).steps(end)
     else:
         yield Step(None, end)
     if conflict is not None:
@@ -296,18 +286,47 @@ def _pieces_of(region: Region) -> Iterator[tuple[int, pa.Array | None]]:
         yield len(region.over[0]), None
 
 
-class _TableBuilder:
-    """Builds the table of a span from its cached and newly decoded columns."""
+class _NewColumns:
+    """The columns that the cache lacks, for the regions of one table."""
 
-    def __init__(self, blocks: Blocks, rows: SpanRows, columns: Columns) -> None:
+    def __init__(self, count: int) -> None:
+        self.pieces: list[list[pa.Array]] = [[] for _ in range(count)]
+        self.sizes = [0] * count
+        self.over_sizes = [0] * count
+        """Bytes of each column that no block or region in the cache accounts for."""
+        self.decoded_bytes = 0
+
+    def add(self, region: Region, over: Sequence[Patch], made: Sequence[Sequence[pa.Array]], *, is_decoded: bool) -> int:
+        """Add the columns of each piece of a region.  Return their bytes."""
+        before = sum(self.sizes)
+        for arrays in made:
+            for at, array in enumerate(arrays):
+                self.pieces[at].append(array)
+                self.sizes[at] += array.nbytes
+        if not _is_overlaid(region):
+            for at, patch in enumerate(over):
+                self.over_sizes[at] += patch.values.nbytes
+        added = sum(self.sizes) - before
+        self.decoded_bytes += added if is_decoded else 0
+        return added
+
+
+class _TableBuilder:
+    """Builds the tables of a span from its cached and newly decoded columns."""
+
+    def __init__(self, blocks: Blocks, request: Request, rows: SpanRows, columns: Columns) -> None:
         self._blocks = blocks
+        self._request = request
         self._rows = rows
         self._columns = columns
         self._dictionaries = self._dictionaries_among(columns.target)
         self._forms = forms_of(blocks, columns, self._dictionaries)
         self._found = [self._cached_column(form) for form in self._forms]
-        self.cached_bytes = sum(column.size_bytes for column in self._found if column is not None)
-        """Bytes of the cached columns.  `build_missing` reports those of the others."""
+        self._missing = [at for at, column in enumerate(self._found) if column is None]
+        self._new = _NewColumns(len(self._missing))
+        self._reached = request.span.start
+        """The end of the tables so far."""
+        self._rows_given = 0
 
     def _dictionaries_among(self, target: Sequence[LayoutColumn]) -> frozenset[int]:
         return frozenset(column.column_id for column in target if self._columns.dictionaries and column in self._rows.dictionaries)
@@ -316,45 +335,62 @@ class _TableBuilder:
         cache = self._blocks.scan_cache
         return None if self._rows.cover is None or cache is None else cache.span_column(self._rows, form)
 
-    def build_missing(self, request: Request) -> Iterator[int]:
-        """Build the columns that are not cached, some regions at a time.  Yields the number of new bytes after each step."""
-        places = [at for at, column in enumerate(self._found) if column is None]
-        if not places:
+    def steps(self, end: bytes) -> Iterator[Step]:
+        """Yield the steps of the span, whose last table ends at a key."""
+        cached_bytes = sum(column.size_bytes for column in self._found if column is not None)
+        if self._missing:
+            yield from self._build_missing()
+        if self._rows_given:
+            yield Step(self._take_part(), end, cached_bytes)
             return
-        part = self._columns._replace(target=[self._columns.target[at] for at in places])
-        forms = [self._forms[at] for at in places]
-        pieces: list[list[pa.Array]] = [[] for _ in places]
-        sizes, over_sizes = [0] * len(places), [0] * len(places)
-        for chosen in _portions(self._rows.regions):
-            reported = sum(sizes)
-            for region, over in zip(chosen, self._over(chosen, part)):
-                while True:
-                    try:
-                        made, is_decoded = self._pieces(region, over, part, forms)
-                        break
-                    except CacheMiss as miss:
-                        _note_miss(request, miss)
-                    yield 0
-                for at, array in ((at, array) for arrays in made for at, array in enumerate(arrays)):
-                    pieces[at].append(array)
-                    sizes[at] += array.nbytes
-                if not _is_overlaid(region):
-                    for at, patch in enumerate(over):
-                        over_sizes[at] += patch.values.nbytes
-                if is_decoded:
-                    yield sum(sizes) - reported
-                    reported = sum(sizes)
-            yield sum(sizes) - reported
-        self._keep_built(places, pieces, sizes, over_sizes)
+        self._keep_built()
+        yield Step(self._table([column.array for column in self._found if column is not None], self._rows.selected), end, cached_bytes)
 
-    def _keep_built(self, places: Sequence[int], pieces: Sequence[list[pa.Array]], sizes: Sequence[int], over_sizes: Sequence[int]) -> None:
+    def _build_missing(self) -> Iterator[Step]:
+        """Build the columns that are not cached, some regions in each step.  Yield all tables but the last."""
+        part = self._columns._replace(target=[self._columns.target[at] for at in self._missing])
+        forms, size_bytes = [self._forms[at] for at in self._missing], 0
+        for chosen in _portions(self._rows.regions):
+            for region, over in zip(chosen, self._over(chosen, part)):
+                made, is_decoded = yield from self._loaded_pieces(region, over, part, forms)
+                size_bytes += self._new.add(region, over, made, is_decoded=is_decoded)
+                if is_decoded:
+                    is_full = self._new.decoded_bytes >= TABLE_BYTES_MAX and region is not self._rows.regions[-1]
+                    self._reached = region.end if is_full else self._reached
+                    yield Step(self._take_part() if is_full else None, self._reached, size_bytes)
+                    size_bytes = 0
+            yield Step(None, self._reached, size_bytes)
+            size_bytes = 0
+
+    def _loaded_pieces(
+        self, region: Region, over: Sequence[Patch], part: Columns, forms: Sequence[int]
+    ) -> Generator[Step, None, tuple[list[Sequence[pa.Array]], bool]]:
+        """Do as `_pieces`, with an empty step after each miss, so that the caller can load what is missing."""
+        while True:
+            try:
+                return self._pieces(region, over, part, forms)
+            except CacheMiss as miss:
+                _note_miss(self._request, miss)
+            yield Step(None, self._reached)
+
+    def _take_part(self) -> pa.Table:
+        """Return the table of the regions that were built since the last one, and forget their columns."""
+        built = dict(zip(self._missing, map(pa.chunked_array, self._new.pieces)))
+        rows = slice(self._rows_given, self._rows_given + len(built[self._missing[0]]))
+        self._new, self._rows_given = _NewColumns(len(self._missing)), rows.stop
+        arrays = [built[at] if column is None else column.array[rows] for at, column in enumerate(self._found)]
+        return self._table(arrays, None if self._rows.selected is None else self._rows.selected[rows])
+
+    def _keep_built(self) -> None:
         """Join the pieces of each new column, and cache it if the rows of the span are cached."""
+        if not self._missing:
+            return
         bases = [
             id(region.decoded) if _is_overlaid(region) else block_identity(region.entry)
             for region in self._rows.regions
             if region.entry is not None and _has_base(region)
         ]
-        for at, found, size_bytes, over_bytes in zip(places, pieces, sizes, over_sizes):
+        for at, found, size_bytes, over_bytes in zip(self._missing, self._new.pieces, self._new.sizes, self._new.over_sizes):
             column = self._found[at] = SpanColumn(pa.chunked_array(found), size_bytes)
             if self._rows.cover is not None and self._blocks.scan_cache is not None:
                 self._blocks.scan_cache.keep_span_column(self._rows, self._forms[at], column, over_bytes, bases)
@@ -387,12 +423,10 @@ class _TableBuilder:
             pieces.append([patch.values for patch in over])
         return pieces, is_decoded
 
-    def table(self) -> pa.Table:
-        """Return the table, with the column `selected` if some rows are not visible."""
-        arrays = [column.array for column in self._found if column is not None]
+    def _table(self, arrays: Sequence[pa.ChunkedArray], selected: pa.ChunkedArray | None) -> pa.Table:
+        """Return a table, with the column `selected` if some rows of the span are not visible."""
         names = [field_name(column.column_id) for column in self._columns.target]
-        selected = [] if self._rows.selected is None else [self._rows.selected]
-        return pa.Table.from_arrays([*arrays, *selected], [*names, *([SELECTED] if selected else [])])
+        return pa.Table.from_arrays(arrays, names) if selected is None else pa.Table.from_arrays([*arrays, selected], [*names, SELECTED])
 
 
 def selected_row_count(part: pa.RecordBatch | pa.Table) -> int:

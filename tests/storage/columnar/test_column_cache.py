@@ -283,6 +283,18 @@ def test_a_scan_resumes_after_each_miss_and_fills_the_cache(world: World, reader
     assert reader.read() == (expected, True)
 
 
+def test_a_table_ends_after_enough_decoded_bytes_and_the_next_scan_has_one_table(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A range of compressed blocks may decode to many times its size."""
+    monkeypatch.setattr(duckdb_scan, "TABLE_BYTES_MAX", 60)
+    world.put({KEYS[7]: None})
+
+    def tables() -> list[int]:
+        steps = scan_tables(world.frozen(), Request(SPAN, View(Timestamp(world.ts))), COLUMNS)
+        return [selected_row_count(step.batch) for step in steps if step.batch is not None]
+
+    assert [tables(), tables()] == [[14, 5], [19]]
+
+
 def test_updated_rows_need_no_filter(world: World) -> None:
     """DuckDB estimates that a filter leaves a fifth of a table, and then chooses a worse join order."""
     request = Request(SPAN, View(Timestamp(world.ts + 100)))

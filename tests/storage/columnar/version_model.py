@@ -1,7 +1,7 @@
 """Random histories of columnar blocks, and a plain list of versions with which every way to read them is compared."""
 
 import random
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from itertools import chain
@@ -22,7 +22,7 @@ from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.columnar.folding.row_copies import add_row_pages
 from dsdb.storage.columnar.format.directory_entry import Bounds, chunk_key
 from dsdb.storage.columnar.rows import FoldedRows
-from dsdb.storage.columnar.scans import all_versions, expansion, measure, merge, row_scan
+from dsdb.storage.columnar.scans import all_versions, duckdb_scan, expansion, measure, merge, row_scan
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
 from dsdb.storage.columnar.scans.duckdb_scan import SELECTED, scan_tables
@@ -363,8 +363,9 @@ def _ask_arrow(world: World, question: Question, request: Request, expected: lis
     got = pa.Table.from_batches(batches, schema).to_pylist()
     wanted = decode_batches([value for _, value in expected], LAYOUTS, TARGET, DEFAULTS).to_pylist()
     assert got == (wanted if question.limit is None else wanted[: question.limit])
+    keyed = [(key, row) for (key, _), row in zip(expected, wanted)]
     for target in (TARGET[:1], TARGET):
-        _ask_tables(world, request, columns._replace(target=target), wanted)
+        _ask_tables(world, request, columns._replace(target=target), keyed)
     _go_on_after_each_step(world, request, columns, expected, wanted)
     if question.low is not None:
         bounded = request._replace(bounds=[Bounds(column_id=1, low=question.low)])
@@ -377,7 +378,7 @@ def _ask_arrow(world: World, question: Question, request: Request, expected: lis
         ]
         rest = iter(wanted)
         assert all(row in rest for row in got)
-        _ask_tables(world, bounded, columns, [row for row in wanted if row["c1"] is not None and row["c1"] >= question.low])
+        _ask_tables(world, bounded, columns, keyed)
 
 
 def _ask_expanded(world: World, question: Question, request: Request, expected: list[tuple[bytes, bytes]]) -> None:
@@ -390,16 +391,28 @@ def _ask_expanded(world: World, question: Question, request: Request, expected: 
     assert found == wanted
 
 
-def _ask_tables(world: World, request: Request, columns: Columns, wanted: list[dict[str, object]]) -> None:
-    """Read as the query engine does.  The selection has exactly the wanted rows; without bounds, no others are returned."""
-    steps = list(scan_tables(world.blocks(), request, columns))
-    assert steps[-1].end == request.span.end
-    rows = [row for step in steps if step.batch is not None for row in step.batch.to_pylist() if row.pop(SELECTED, True)]
-    least = request.bounds[0].low if request.bounds else None
-    if least is not None:
-        rows = [row for row in rows if row["c1"] is not None and row["c1"] >= least]
-    names = [field_name(column.column_id) for column in columns.target]
-    assert sorted(map(repr, rows)) == sorted(repr({name: row[name] for name in names}) for row in wanted)
+def _ask_tables(world: World, request: Request, columns: Columns, wanted: list[tuple[bytes, dict[str, object]]]) -> None:
+    """Read as the query engine does, in small tables and in large ones.  After each step, exactly the rows before its end are selected.
+
+    Rows outside the bounds do not count.
+    """
+    names, least = [field_name(column.column_id) for column in columns.target], request.bounds[0].low if request.bounds else None
+
+    def shown(rows: Iterable[dict]) -> list[str]:
+        within = [row for row in rows if least is None or (row["c1"] is not None and row["c1"] >= least)]
+        return sorted(repr([row[name] for name in names]) for row in within)
+
+    for bytes_max in (1, duckdb_scan.TABLE_BYTES_MAX):
+        with mock.patch.object(duckdb_scan, "TABLE_BYTES_MAX", bytes_max):
+            steps = list(scan_tables(world.blocks(), request, columns))
+        rows, reached = [], request.span.start
+        for table, end, _ in steps:
+            assert end >= reached
+            if table is not None or end > reached:
+                rows += [] if table is None else [row for row in table.to_pylist() if row.get(SELECTED, True)]
+                assert shown(rows) == shown(row for key, row in wanted if key < end)
+            reached = end
+        assert reached == request.span.end
 
 
 def compare_reads_of_large_values(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
