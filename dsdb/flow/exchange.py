@@ -38,7 +38,7 @@ from dsdb.storage.batch_sizes import cut_all
 with deferrable_imports():
     import pyarrow.compute as pc
 
-    from dsdb.sql.duckdb.runtime.spilled_rows import read_batches
+    from dsdb.sql.duckdb.runtime.spilled_rows import BatchReader
 
 CHECK_S = 5.0
 """Interval at which a node asks gateways whether they still need its rows."""
@@ -158,10 +158,9 @@ class KeptRows:
             batches = _of_buckets(batches, await self._buckets(request, part.sql, table), part)
         elif isinstance(part, Interval):
             batches = (batch.filter(_in_interval(batch.column(part.column), part)) for batch in batches)
-        async with aclosing(read_batches(table, joined_batches(batches, table.schema))) as joined:
-            async for batch in joined:
-                yield batch
-                await turn()
+        async for batch in BatchReader(table, joined_batches(batches, table.schema)):
+            yield batch
+            await turn()
 
     async def _buckets(self, request: FetchRequest, sql: str, table: pa.Table) -> pa.ChunkedArray:
         kept = self._find(request)

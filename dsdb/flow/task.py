@@ -44,7 +44,7 @@ with deferrable_imports():
 
     from dsdb.sql.duckdb.runtime.call_counts import CallCounts
     from dsdb.sql.duckdb.runtime.column_calls import with_calls
-    from dsdb.sql.duckdb.runtime.spilled_rows import read_batches, run_in_thread_if_spilled
+    from dsdb.sql.duckdb.runtime.spilled_rows import BatchReader, run_in_thread_if_spilled
     from dsdb.sql.execute.duckdb_queries.key_transfer import Filter, JoinInput, filtered_rows, transfer_keys, with_key_bounds
     from dsdb.sql.execute.duckdb_queries.scaled_scans import scaled_stage
 
@@ -203,8 +203,10 @@ class _Task:
         with self._duckdb.spool(share=MEMORY_PART).part(schema) as result:
             async with aclosing(self._slices(divided, inputs, may_slice=may_slice)) as slices:
                 async for scanned in slices:
-                    tables |= {scan.table_name: await self._with_calls(scan, scanned[scan.name]) for scan in divided}
-                    await self._query_in_memory(tables, result, schema)
+                    # Nothing keeps these rows while the next slice is read.
+                    own = {scan.table_name: await self._with_calls(scan, scanned.pop(scan.name)) for scan in divided}
+                    await self._query_in_memory(tables | own, result, schema)
+                    del own
                     # A row of a repartitioned input belongs to one slice only.
                     tables |= {each.name: tables[each.name].slice(0, 0) for each in stage.exchanges if each.kind is not ExchangeKind.ALL}
             return await result.finish()
@@ -355,10 +357,9 @@ def _sample(table: pa.Table, name: str | None) -> bytes | None:
 
 
 async def _add_all(rows: pa.Table, result: SpoolPart, schema: pa.Schema) -> None:
-    async with aclosing(read_batches(rows, joined_batches(rows.select(schema.names).to_batches(), schema))) as batches:
-        async for batch in batches:
-            await result.add(batch)
-            await turn()
+    async for batch in BatchReader(rows, joined_batches(rows.select(schema.names).to_batches(), schema)):
+        await result.add(batch)
+        await turn()
 
 
 def _smaller_intervals(inputs: Sequence[TaskInput]) -> list[tuple[int, int]]:

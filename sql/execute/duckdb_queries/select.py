@@ -31,7 +31,7 @@ from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.runtime.call_counts import CallCounts
 from dsdb.sql.duckdb.runtime.column_calls import with_calls
 from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner, mean_lengths
-from dsdb.sql.duckdb.runtime.spilled_rows import read_batches, run_in_thread_if_spilled
+from dsdb.sql.duckdb.runtime.spilled_rows import BatchReader, run_in_thread_if_spilled
 from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.duckdb_queries.leaves import Gathering
 from dsdb.sql.execute.duckdb_queries.local_scans import read_scans
@@ -316,7 +316,7 @@ def _given_rows(use: GivenInput, given: GivenTable) -> pa.Table:
 
 def batches_of(table: pa.Table) -> AsyncIterator[pa.RecordBatch]:
     """Return the rows of a table as a result's batches."""
-    return read_batches(table, cut_all(table.to_batches(), rows_max=STREAMED_BATCH_ROWS))
+    return BatchReader(table, cut_all(table.to_batches(), rows_max=STREAMED_BATCH_ROWS))
 
 
 async def _encode_groups(plan: SelectPlan, scanned: Mapping[str, pa.Table]) -> EncodedScans:

@@ -100,7 +100,7 @@ class Load:
 
         async def batches() -> Batches:
             row = 1
-            for batch in batches_of(found):
+            async for batch in batches_of(found):
                 try:
                     yield await converter.convert(batch, row, execution.session.now)
                 except NanError as error:

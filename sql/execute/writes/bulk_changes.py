@@ -34,6 +34,7 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 with deferrable_imports():
     import pyarrow.compute as pc
 
+    from dsdb.sql.duckdb.runtime.spilled_rows import BatchReader
     from dsdb.sql.execute.writes.block_ingest import BlockIngest
 
 LOOP_COLUMNS_MAX = 64
@@ -47,8 +48,12 @@ def is_large(rows: pa.Table) -> bool:
     return bool(rows.nbytes > bulk_limits.GATHER_BYTES)
 
 
-def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
-    """Yield the rows of a table in batches of the size that is worth computing and sorting together."""
+def batches_of(rows: pa.Table) -> AsyncIterator[pa.RecordBatch]:
+    """Return the rows of a table in batches of the size that is worth computing and sorting together."""
+    return BatchReader(rows, _gathered(rows))
+
+
+def _gathered(rows: pa.Table) -> Iterator[pa.RecordBatch]:
     gathered: list[pa.RecordBatch] = []
     count = size = 0
     for batch in cut_all(rows.to_batches(), bulk_limits.GATHER_BYTES, bulk_limits.GATHER_ROWS):

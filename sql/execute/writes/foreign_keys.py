@@ -532,7 +532,7 @@ class _Action:
         writing = await self._begin(execution)
         found, child = await join.children(self._carried), writing.writer.rows
         async with writing.by_columns(deletes=self._deletes):
-            for batch in () if found is None else batches_of(found):
+            async for batch in batches_of(pa.table({}) if found is None else found):
                 await self._steps.columns(table_batch(child, batch.columns[: len(child.table.columns)]), batch, writing)
         await writing.finish()
         return True

@@ -15,7 +15,7 @@ Invariants:
 - Below SERIALIZABLE, keys and rows are locked as by `on_conflict`, in key order.  So writers of the same keys wait for each other.
 """
 
-from collections.abc import AsyncGenerator, Iterator, Sequence, Set
+from collections.abc import AsyncGenerator, Sequence, Set
 from contextlib import aclosing, closing
 from functools import reduce
 from itertools import compress, repeat
@@ -146,7 +146,7 @@ class ManyUpserts:
         """Write the rows of the source.  Raises MovedKeyError, SqlErrors, PortError."""
         spool = self._execution.services.duckdb.spool(share=2 * WRITTEN_SHARE)
         with spool.part(self._schema) as part:
-            for batch in batches_of(found):
+            async for batch in batches_of(found):
                 await part.add(await self._conflict.propose.columns(None, batch, self._writing))
             proposed = await part.finish()
         if self._execution.is_weak:
@@ -192,7 +192,7 @@ class ManyUpserts:
         """Yield the proposed rows that can conflict, by their keys.  They have their numbers, and for DO UPDATE then all columns."""
         with closing(KeySorter(self._execution.services.duckdb.spill_directory)) as sorter:
             begin = 0
-            for batch in batches_of(proposed):
+            async for batch in batches_of(proposed):
                 places, keys = await _checked_keys(arbiter, batch)
                 rows = () if self._update is None else (batch if len(keys) == batch.num_rows else batch.take(places)).columns
                 await sorter.add(keys, [pa.array(places + begin), *rows])
@@ -307,24 +307,19 @@ class ManyUpserts:
                         returned.take(rows)
 
         async with self._writing.by_columns():
-            for batch in batches_of(updated):
+            async for batch in batches_of(updated):
                 olds, news = (table_batch(self._rows, batch.columns[begin : begin + width]) for begin in (0, width))
                 await written(await self._store_update.columns(olds, news, self._writing))
-            for rows in _chosen(proposed, is_inserted):
-                await written(await self._conflict.insert.columns(None, rows, self._writing))
+            begin = 0
+            async for batch in batches_of(proposed):
+                if (own := is_inserted[begin : begin + batch.num_rows]).any():
+                    await written(await self._conflict.insert.columns(None, batch.filter(own), self._writing))
+                begin += batch.num_rows
         if write.is_returning:
             order = np.argsort(np.concatenate([updated.column("number").to_numpy(), np.flatnonzero(is_inserted)]))
             for part in slices(range(len(order)), 1):
                 self._writing.give_back([returned[at] for at in order[part.start : part.stop].tolist()])
                 await pause(part)
-
-
-def _chosen(rows: pa.Table, is_chosen: npt.NDArray[np.bool_]) -> Iterator[pa.RecordBatch]:
-    begin = 0
-    for batch in batches_of(rows):
-        if (own := is_chosen[begin : begin + batch.num_rows]).any():
-            yield batch.filter(own)
-        begin += batch.num_rows
 
 
 async def _checked_keys(arbiter: IndexEntries, rows: pa.RecordBatch) -> tuple[Places, list[bytes]]:

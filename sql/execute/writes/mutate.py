@@ -396,16 +396,24 @@ class _Mutation:
         is_widened = may_widen(self._unbounded, writing.run.values)
         sizes = BatchRows(PROBE_ROWS, ALL) if is_widened else BatchRows(ALL, ALL, 2 * bulk_limits.GATHER_BYTES)
         async with writing.by_columns(deletes=write.deletes):
-            for batch in (whole[part] for whole in batches_of(found) for part in sizes.of(len(whole))):
-                begin = writing.source_rows
-                for number, action in enumerate(self._actions):
-                    rows = batch if choices is None else batch.filter(choices[begin : begin + batch.num_rows] == number)
-                    if rows.num_rows and action.command != NOTHING:
-                        if (made := await self._act_on_columns(action, rows, writing)) is None:
-                            return found[begin:] if choices is None or not begin else found[begin:].filter(choices[begin:] == 0)
-                        sizes.note(len(rows), made.nbytes)
-                writing.source_rows += batch.num_rows
+            async for whole in batches_of(found):
+                for part in sizes.of(len(whole)):
+                    if not await self._act_on_batch(whole[part], choices, sizes, writing):
+                        begin = writing.source_rows
+                        return found[begin:] if choices is None or not begin else found[begin:].filter(choices[begin:] == 0)
         return found[:0]
+
+    async def _act_on_batch(self, batch: pa.RecordBatch, choices: npt.NDArray[np.int32] | None, sizes: BatchRows, writing: Writing) -> bool:
+        """Run the actions on the next rows of the source.  Return False if their triggers cannot run as a batch."""
+        begin = writing.source_rows
+        for number, action in enumerate(self._actions):
+            rows = batch if choices is None else batch.filter(choices[begin : begin + batch.num_rows] == number)
+            if rows.num_rows and action.command != NOTHING:
+                if (made := await self._act_on_columns(action, rows, writing)) is None:
+                    return False
+                sizes.note(len(rows), made.nbytes)
+        writing.source_rows += batch.num_rows
+        return True
 
     async def _act_on_columns(self, action: _Action, rows: pa.RecordBatch, writing: Writing) -> pa.RecordBatch | None:
         write, width = self._write, self._width
@@ -442,7 +450,7 @@ class _Mutation:
         table, choices, begin = self._write.target.rows, np.full(found.num_rows, _NO_ACTION, np.int32), 0
         changing = [number for number, action in enumerate(self._actions) if action.command in (UPDATE, DELETE)]
         with closing(KeySorter(writing.run.execution.services.duckdb.spill_directory)) as sorter:
-            for batch in batches_of(found):
+            async for batch in batches_of(found):
                 chosen, places, left = choices[begin : begin + batch.num_rows], np.arange(batch.num_rows), batch
                 for number, action in enumerate(self._actions):
                     holds = await action.condition.holds(left, writing)

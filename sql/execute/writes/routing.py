@@ -294,14 +294,14 @@ class Route(ColumnStep):
         is_many = rows.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX or rows.nbytes > bulk_limits.BLOCK_BYTES_MIN
         if is_many and all(each.has_columns for each in listed) and not part.is_disturbed:
             async with part.by_columns(deletes=command == DELETE):
-                for batch in batches_of(rows):
+                async for batch in batches_of(rows):
                     olds = table_batch(own, leaf.row_of(batch.columns)) if has_olds else None
                     made = table_batch(own, leaf.row_of(batch.columns[-width:]))
                     for each in listed:
                         made = await each.columns(olds, made, part)
             return
         layouts = self._write.target.rows.layout.columns * (rows.num_columns // width)
-        for batch in batches_of(rows):
+        async for batch in batches_of(rows):
             for some in slices(range(batch.num_rows), len(layouts)):
                 both = list(datum_rows(layouts, batch[some.start : some.stop]))
                 old_rows, new_rows = [leaf.row_of(row) for row in both] if has_olds else (), [leaf.row_of(row[-width:]) for row in both]

@@ -208,7 +208,7 @@ class QueuedColumns(msgspec.Struct, eq=False):
     async def handle(self, values: Row, execution: Execution) -> None:
         """Fire the triggers."""
         table, command, count = self.triggers[0].table.table, self.triggers[0].command, len(self.triggers)
-        for batch in batches_of(self.rows):
+        async for batch in batches_of(self.rows):
             arrays, chosen = batch.columns[:-count], [np.flatnonzero(each) for each in batch.columns[-count:]]
             olds = columns_of_arrays(table, () if command == INSERT else arrays)
             news = columns_of_arrays(table, () if command == DELETE else arrays[-len(table.columns) :])

@@ -180,7 +180,7 @@ class WaitingWrite:
         if count > bulk_limits.ROWS_ONE_BY_ONE_MAX and steps.has_columns:
             rows = table_batch(self._write.target.rows, [each.array() for each in columns])
             async with writing.by_columns():
-                for batch in batches_of(pa.Table.from_batches([rows])):
+                async for batch in batches_of(pa.Table.from_batches([rows])):
                     await steps.columns(None, batch, writing)
         else:
             await steps.all_rows((), list(zip(*[each.items() for each in columns])), writing)

@@ -210,4 +210,4 @@ def test_a_block_is_not_taken_for_an_aborted_one_with_the_same_bytes(db: Connect
 @pytest.mark.parametrize(("row_bytes", "count"), [(1 << 10, 1), (1 << 16, 3)])
 def test_batches_of_very_wide_rows_are_not_joined(row_bytes: int, count: int) -> None:
     batch = pa.record_batch({"body": [bytes(row_bytes)] * ((1 << 20) // row_bytes)})
-    assert len(list(bulk_changes.batches_of(pa.Table.from_batches([batch] * 3)))) == count
+    assert len(list(bulk_changes._gathered(pa.Table.from_batches([batch] * 3)))) == count
