@@ -7,7 +7,8 @@ A query may follow writes of its own transaction, read the past, or be the sourc
 
 Invariants:
 - A graph gives the answer of `distribute = never`, or under a fault an error that says to try again.  Of full disks, only
-  the gateway's may fail it.  Gathering, which follows graphs that broke off, needs the disks of the leaseholders too.
+  the gateway's may fail it.  Gathering needs the disks of the leaseholders too.  It follows graphs that broke off, and serves
+  statements without a graph.
 - Without a fault a graph breaks off only because a range has moved, and fails only for a value that can fail.  The query would hide
   both, as it then gathers its tables.
 - The reads of a graph count in a serializable transaction.
@@ -26,13 +27,13 @@ from typing import Any, NamedTuple
 
 import trio
 
-from dsdb.flow import exchange, graph, task
+from dsdb.flow import exchange, gather, graph, task
 from dsdb.flow.local_scan import ReadIndexSource
 from dsdb.flow.shares import NodeSpeeds
 from dsdb.kv.errors import KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound
 from dsdb.node.node_config import QUERY_BYTES
 from dsdb.sql.duckdb.runtime import spool
-from dsdb.sql.errors import OutOfMemoryError, SerializationError, SqlError
+from dsdb.sql.errors import DiskFullError, OutOfMemoryError, SerializationError, SqlError
 from dsdb.sql.plan import strategy
 from dsdb.sql.plan.exchanges import builder, early_groups, printing, sizes
 from dsdb.sql.plan.exchanges import queries as exchange_queries
@@ -120,6 +121,7 @@ class ExchangeSimulation(Simulation):
         """By host: the root of its node, and the client that uses it."""
         self.spools: weakref.WeakSet[spool.Spool] = weakref.WeakSet()
         self.full_directory: Path | None = None
+        self.has_gathering_lacked_room = False
 
     async def run(self) -> Model:
         self.vary_graphs()
@@ -226,6 +228,18 @@ class ExchangeSimulation(Simulation):
 
             return wrapped
 
+        def download(original: Any) -> Any:
+            async def wrapped(*arguments: Any) -> Any:
+                try:
+                    async with aclosing(original(*arguments)) as outputs:
+                        async for output in outputs:
+                            yield output
+                except DiskFullError:
+                    self.has_gathering_lacked_room = True
+                    raise
+
+            return wrapped
+
         def scan_snapshot(original: Any) -> Any:
             async def wrapped(source: ReadIndexSource, *arguments: Any, **options: Any) -> Any:
                 await self.step(source._store)
@@ -257,6 +271,7 @@ class ExchangeSimulation(Simulation):
         self.hooks.wrap(graph.GraphRunner, "run", run_graph)
         self.hooks.wrap(task.TaskRunner, "run", run_task)
         self.hooks.wrap(exchange.KeptRows, "batches", batches)
+        self.hooks.wrap(gather.Gatherer, "_download", download)
         self.hooks.wrap(ReadIndexSource, "scan_snapshot", scan_snapshot)
         self.hooks.wrap(spool.Spool, "take", take)
         self.hooks.wrap(spool, "check_room", lambda _: self.check_room)
@@ -398,8 +413,7 @@ class ExchangeSimulation(Simulation):
             with asking:
                 found = await self.ask(gateway, case, self.distribute)
                 self.events[f"under faults: {found.sqlstate or 'right answer'}"] += 1
-                has_gathered = bool(self.failures) and all(failed is ExchangeBrokenError for failed, _, _ in self.failures)
-                may_lack_room = kind == FULL_DISK and (self.full_directory == own_directory or has_gathered)
+                may_lack_room = kind == FULL_DISK and (self.full_directory == own_directory or self.has_gathering_lacked_room)
                 is_excused = found.sqlstate in TRY_AGAIN or (found.sqlstate == DISK_FULL and may_lack_room)
                 if not is_excused and (why := difference(expected, found, case.query.order)):
                     raise Violation(f"a graph gives another answer: {why}\n  {about}")
@@ -412,7 +426,7 @@ class ExchangeSimulation(Simulation):
 
         if kind in (CANCEL, FULL_DISK):
             await self.check_nothing_is_kept(ORPHANS_S, "a fault")
-        self.on_step, self.failures = on_step, []
+        self.on_step, self.failures, self.has_gathering_lacked_room = on_step, [], False
         self.choose_sizes(str(chance.random()))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(die_with_gateway, gateway.died)
