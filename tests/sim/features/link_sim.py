@@ -26,6 +26,7 @@ from unittest import mock
 
 import trio
 
+from dsdb.flow.local_scan import LocalReader
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE
@@ -244,7 +245,9 @@ class LinkSimulation(Simulation):
     async def a_query_of_fragments(self, here: Host, there: Host) -> None:
         session = await open_session(here.node)
         await session.run("SET executor = 'engine'")
-        assert await session.value(f"SELECT count(*) FROM counters WHERE id IN {tuple(range(COUNTERS))}") == COUNTERS
+        # Otherwise a node with replicas of all ranges would read these, and send no fragment.
+        with mock.patch.object(LocalReader, "has", mock.AsyncMock(return_value=False)):
+            assert await session.value(f"SELECT count(*) FROM counters WHERE id IN {tuple(range(COUNTERS))}") == COUNTERS
         await session.end()
 
     async def a_schema_change(self, here: Host, there: Host) -> None:
