@@ -286,13 +286,13 @@ def test_a_scan_resumes_after_each_miss_and_fills_the_cache(world: World, reader
 def test_a_table_ends_after_enough_decoded_bytes_and_the_next_scan_has_one_table(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """A range of compressed blocks may decode to many times its size."""
     monkeypatch.setattr(duckdb_scan, "TABLE_BYTES_MAX", 60)
-    world.put({KEYS[7]: None})
+    world.put({KEYS[7]: None, KEYS[17]: None})
 
     def tables() -> list[int]:
         steps = scan_tables(world.frozen(), Request(SPAN, View(Timestamp(world.ts))), COLUMNS)
         return [selected_row_count(step.batch) for step in steps if step.batch is not None]
 
-    assert [tables(), tables()] == [[14, 5], [19]]
+    assert [tables(), tables()] == [[14, 4], [18]]
 
 
 def test_updated_rows_need_no_filter(world: World) -> None:
